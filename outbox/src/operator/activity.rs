@@ -3,7 +3,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::stats::{RouteStats, Stats};
-use crate::{LiveRelay, row::route::Queue, store::RecentWork};
+use crate::{
+    LiveRelay,
+    row::route::Queue,
+    sorted::{VecMap, inserted},
+    store::RecentWork,
+};
 
 /// Messages that have been due for this long are a backlog. Shorter waits are normal in a burst.
 pub(super) const BEHIND: Duration = Duration::from_secs(10);
@@ -57,7 +62,7 @@ impl Stats {
 }
 
 pub(super) fn add_up(relays: &[LiveRelay], routes: &[RouteStats]) -> BTreeMap<String, Activity> {
-    let mut queues = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+    let mut queues = VecMap::<_, (Vec<_>, Vec<_>)>::new();
     for work in relays.iter().flat_map(|relay| &relay.activity) {
         let queue = Queue {
             topic: &work.topic,
@@ -67,14 +72,15 @@ pub(super) fn add_up(relays: &[LiveRelay], routes: &[RouteStats]) -> BTreeMap<St
     }
     for route in routes {
         let name = Queue::parse(&route.topic).reported().to_string();
-        queues
-            .entry(name)
-            .and_modify(|(_, routes)| routes.push(route));
+        if let Some((_, routes)) = queues.get_mut(&name) {
+            routes.push(route);
+        }
     }
-    queues
-        .into_iter()
-        .map(|(name, (work, routes))| (name, Activity::of(&work, &routes)))
-        .collect()
+    inserted(
+        queues
+            .into_iter()
+            .map(|(name, (work, routes))| (name, Activity::of(&work, &routes))),
+    )
 }
 
 impl Activity {

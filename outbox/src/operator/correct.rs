@@ -17,6 +17,7 @@ use crate::{
         topic::{self, MAX_TOPIC},
     },
     seal::Sealer,
+    sorted::inserted,
     store::{Corrected, Depth, Entry, Target},
     version::Lineage,
 };
@@ -342,7 +343,7 @@ fn check_headers(
         return Err(refused("headers", reason));
     }
     let headers = headers.into_iter();
-    Ok(headers.map(|(name, value)| (name, value.into())).collect())
+    Ok(inserted(headers.map(|(name, value)| (name, value.into()))))
 }
 
 fn check_payload(json: &str, limit: usize) -> Result<(String, Depth), Error> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     Error, Outbox,
     error::Context as _,
+    sorted::inserted,
     source::UNROUTED,
     store::{self, DatabasePool, EndpointRole, LiveRelay, SourceStats},
 };
@@ -35,7 +36,7 @@ pub(super) fn with_errors(
     sources: Vec<(String, SourceStats)>,
     relays: &[LiveRelay],
 ) -> BTreeMap<String, SourceStats> {
-    let mut sources = BTreeMap::from_iter(sources);
+    let mut sources: BTreeMap<_, _> = inserted(sources);
     let endpoints = relays.iter().flat_map(|relay| &relay.endpoints);
     for endpoint in endpoints.filter(|endpoint| endpoint.role == EndpointRole::Source) {
         let source = sources.entry(endpoint.name.clone()).or_default();

@@ -1,7 +1,7 @@
 //! Statistics: message counts by topic, version and state, and the relays that serve them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, HashSet, btree_map::Entry},
     fmt,
     future::{Future, IntoFuture},
     pin::Pin,
@@ -226,7 +226,7 @@ impl StatsQuery {
         let may_fail = counts
             .iter()
             .filter(|count| count.scheduled > 0 || blocks_key(count));
-        let may_fail: BTreeSet<_> = may_fail.map(|count| count.route.clone()).collect();
+        let may_fail: HashSet<_> = may_fail.map(|count| count.route.clone()).collect();
         let failing = match may_fail.is_empty() {
             true => Ok(Vec::new()),
             false => store.failing(may_fail, topic, self.limit).await,
@@ -357,7 +357,7 @@ fn blocks_key(count: &RouteCount) -> bool {
 
 /// Returns one route for each blocked key: the route of the message that blocks it. `counts` is sorted by route.
 fn blocking<'c>(counts: &'c [RouteCount], failing: &[FailingCount]) -> Vec<&'c Route<String>> {
-    let failing = BTreeSet::from_iter(failing.iter().map(|failing| &failing.route));
+    let failing = HashSet::<_>::from_iter(failing.iter().map(|failing| &failing.route));
     let keys = counts.chunk_by(|RouteCount { route: a, .. }, RouteCount { route: b, .. }| {
         a.queue == b.queue && a.blocked_key == b.blocked_key
     });

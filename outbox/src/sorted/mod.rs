@@ -13,6 +13,13 @@ use std::cmp::Ordering;
 
 pub(crate) use self::{map::VecMap, set::VecSet};
 
+/// Like `collect`, which for a B-tree emits a sort and a bulk insertion for each type of iterator.
+pub(crate) fn inserted<C: Default + Extend<T>, T>(items: impl IntoIterator<Item = T>) -> C {
+    let mut collection = C::default();
+    collection.extend(items);
+    collection
+}
+
 /// Stable sorts that share one instance of the algorithm.
 pub(crate) trait SortShared<T> {
     fn sort_shared_by(&mut self, compare: impl Fn(&T, &T) -> Ordering);

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use crate::sorted::inserted;
 use serde::{Deserialize, Deserializer, de::Visitor};
 use serde_json::{Value, value::RawValue};
 
@@ -25,7 +26,7 @@ pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
     steps.next().filter(|start| start.is_empty())?;
     for step in steps {
         json = match members(json) {
-            Some(mut members) => members.remove(&step.replace("~1", "/").replace("~0", "~"))?,
+            Some(members) => *members.get(&step.replace("~1", "/").replace("~0", "~"))?,
             None => *serde_json::from_str::<Vec<&RawValue>>(json)
                 .ok()?
                 .get(step.parse::<usize>().ok()?)?,
@@ -40,12 +41,9 @@ pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
 /// Parses the top level of an object, and leaves the values as they were written.
 pub(super) fn members(json: &str) -> Option<BTreeMap<String, &RawValue>> {
     let members: BTreeMap<Name, _> = serde_json::from_str(json).ok()?;
-    Some(
-        members
-            .into_iter()
-            .map(|(name, json)| (name.0, json))
-            .collect(),
-    )
+    Some(inserted(
+        members.into_iter().map(|(name, json)| (name.0, json)),
+    ))
 }
 
 /// The name of a member. serde_json accepts half of a surrogate pair only if it is asked for bytes.

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     row::{digest::digest, fnv::hash_bytes, headers::MESSAGE_ID},
+    sorted::inserted,
     store::Identity,
 };
 
@@ -309,10 +310,11 @@ impl Finder<'_> {
             .properties
             .iter()
             .map(|(name, value)| (name.clone(), value));
-        properties
-            .chain(self.event.metadata())
-            .filter_map(|(name, value)| of_metadata(name, value))
-            .collect()
+        inserted(
+            properties
+                .chain(self.event.metadata())
+                .filter_map(|(name, value)| of_metadata(name, value)),
+        )
     }
 
     /// A truncated record has the parts that were found before it was cut.

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     cause::{CAUSATION_ID, CORRELATION_ID, SOURCE_ID},
     row::headers::{MESSAGE_ID, MODEST, trim, weight},
+    sorted::inserted,
 };
 
 /// The limit on the headers that are made from metadata. Many HTTP servers refuse a request with twice as much.
@@ -59,9 +60,9 @@ impl<'r> Headers<'r> {
         let packed = packed.into_iter().flatten();
         let mut headers = Self {
             record,
-            packed: packed
-                .filter_map(|(name, value)| Some((without_nul(name), scalar(&value)?)))
-                .collect(),
+            packed: inserted(
+                packed.filter_map(|(name, value)| Some((without_nul(name), scalar(&value)?))),
+            ),
             reads_bare: true,
         };
         headers.reads_bare = options.bare_headers || headers.is_from_sink();
@@ -94,7 +95,7 @@ impl<'r> Headers<'r> {
             let name = CLOUD_EVENTS.iter().find_map(|prefix| after(name, prefix))?;
             Some((name.to_ascii_lowercase(), value.clone()))
         });
-        attributes.collect()
+        inserted(attributes)
     }
 
     /// The headers to store. Of the `outbox-*` headers only the correlation id is kept, because some others would control the row.
@@ -110,8 +111,7 @@ impl<'r> Headers<'r> {
                     && prefixes.all(|prefix| after(name, prefix).is_none())
         };
         let kept = self.all().rev().filter(|(name, _)| is_kept(name));
-        kept.map(|(name, value)| (name.clone(), as_text(value)))
-            .collect()
+        inserted(kept.map(|(name, value)| (name.clone(), as_text(value))))
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use crate::sorted::inserted;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
@@ -221,9 +222,7 @@ impl Record {
             version: short(&self.version),
             channel: short(&self.channel),
             position: self.position.clone(),
-            headers: headers
-                .map(|(name, value)| (name.clone(), value.start(2_048)))
-                .collect(),
+            headers: inserted(headers.map(|(name, value)| (name.clone(), value.start(2_048)))),
             body: self.body.as_ref().map(|body| body.start(KEPT_BYTES)),
             truncated_from: self
                 .truncated_from

@@ -299,7 +299,7 @@ impl Claimed {
         for row in rows {
             claimed.push(Self::of(row, row.time(Self::NOW)?)?);
         }
-        claimed.sort_by_key(Self::place);
+        claimed.sort_by_cached_key(Self::place);
         Ok(claimed)
     }
 

@@ -134,8 +134,10 @@ impl<DB: Networked> Connector<DB> {
     }
 
     /// Opens a connection outside the pool.
-    pub(super) async fn connect(&self) -> Result<DB::Connection, sqlx::Error> {
-        self.current_options().await?.connect().await
+    // This future and others that open connections or transactions are boxed. The compiler would otherwise prove for each caller again
+    // that sqlx's deeply nested futures are `Send`.
+    pub(super) fn connect(&self) -> BoxFuture<'_, Result<DB::Connection, sqlx::Error>> {
+        Box::pin(async move { self.current_options().await?.connect().await })
     }
 
     /// Calls `acquire` to take a connection from the pool.

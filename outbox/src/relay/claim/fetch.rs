@@ -13,7 +13,7 @@ use crate::{
     Error,
     relay::{
         Mode, Run,
-        connection::{Connection, with_session},
+        connection::with_session,
         deliver::{
             dispatch::{self, Handling},
             workers::Workers,

@@ -16,10 +16,7 @@ use super::{Claimer, Found, Room};
 use crate::{
     Error,
     relay::{
-        Mode,
-        connection::{Connection, with_session},
-        scheduler::backoff::Backoff,
-        support::log_limit::LogLimiter,
+        Mode, connection::with_session, scheduler::backoff::Backoff, support::log_limit::LogLimiter,
     },
     store::{Claim, Fault, Probe},
 };

@@ -9,10 +9,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{CLAIM_BATCH, Claimer, Room};
-use crate::{
-    Error,
-    relay::connection::{Connection, with_session},
-};
+use crate::{Error, relay::connection::with_session};
 
 /// Smaller claims are not worth a second statement.
 pub(super) const WORTH_SPLITTING: usize = 500;

@@ -10,7 +10,7 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, with_session},
+        connection::with_session,
         scheduler::capacity::{CLAIM_BATCH, MIN_SHARE},
     },
     store::{Claim, Fault},

@@ -1,6 +1,7 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 
 mod budget;
+mod operation;
 pub(super) mod server;
 mod shared;
 mod stopping;
@@ -15,8 +16,8 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+pub(super) use self::{operation::with_session, shared::SharedSessions, stopping::until_stopped};
 use self::{server::ServerTracker, shared::Slot};
-pub(super) use self::{shared::SharedSessions, stopping::until_stopped};
 use super::deliver::blocking::Breaks;
 use crate::{
     Error,
@@ -147,14 +148,14 @@ impl Connection {
     }
 
     /// Waits for a shared session, if this connection uses them, and moves it into this connection.
-    pub(super) async fn lock_shared(&mut self) -> Option<Slot> {
+    async fn lock_shared(&mut self) -> Option<Slot> {
         stopping::before_operation().await;
         let (session, slot) = Box::pin(self.shared.as_ref()?.borrow()).await;
         (self.session, self.has_shared) = (session, false);
         Some(slot)
     }
 
-    pub(super) fn unlock_shared(&mut self, slot: Option<Slot>) {
+    fn unlock_shared(&mut self, slot: Option<Slot>) {
         if let Some((shared, slot)) = self.shared.as_ref().zip(slot) {
             self.has_shared = self.session.is_some();
             shared.give_back(self.session.take(), slot);
@@ -171,7 +172,7 @@ impl Connection {
 
     /// Returns the pause before another try of an operation that found a lock. A shared session waits only briefly for a lock, so a
     /// task with a longer limit spends the rest of it on retries, between which the other tasks have their turns.
-    pub(super) fn lock_retry(&self, error: Option<&Error>, began: Instant) -> Option<Duration> {
+    fn lock_retry(&self, error: Option<&Error>, began: Instant) -> Option<Duration> {
         let (error, short) = (error?, self.transparent()?.limits.lock);
         let is_locked = error.is_retryable() && self.fault(error) == Fault::Locked;
         (is_locked && began.elapsed() + short < self.limits.lock).then_some(short / 4)
@@ -179,7 +180,7 @@ impl Connection {
 
     /// Takes the session for one operation, connecting if necessary. If the operation is dropped halfway, the session is dropped
     /// with it, which closes the connection.
-    pub(super) async fn take(&mut self) -> Result<OpenSession, Error> {
+    async fn take(&mut self) -> Result<OpenSession, Error> {
         let now = Instant::now();
         self.is_new = false;
         let session = match self.session.take() {
@@ -342,10 +343,10 @@ impl Connection {
     }
 
     /// Waits for an operation on the taken session, up to the statement timeout.
-    pub(super) async fn finish<T>(
+    async fn finish<T>(
         &mut self,
         name: &'static str,
-        operation: impl Future<Output = Result<T, sqlx::Error>>,
+        operation: BoxFuture<'_, Result<T, sqlx::Error>>,
     ) -> Result<T, Error> {
         let _awaited = self.breaks.operation();
         let _sent = stopping::during_statement();
@@ -358,11 +359,7 @@ impl Connection {
     ///
     /// Returns true if the caller should immediately retry on a new session, because the operation had no effect and the old
     /// session caused the failure.
-    pub(super) async fn put_back(
-        &mut self,
-        mut session: OpenSession,
-        error: Option<&Error>,
-    ) -> bool {
+    async fn put_back(&mut self, mut session: OpenSession, error: Option<&Error>) -> bool {
         let Some(error) = error else {
             self.keep(session);
             return false;
@@ -426,32 +423,6 @@ impl Connection {
         }
     }
 }
-
-/// Runs one operation of a session on a [`Connection`]: `with_session!(connection, "claiming", |s| s.claim(&c))`.
-macro_rules! with_session {
-    ($connection:expr, $doing:literal, |$session:ident| $operation:expr) => {{
-        let connection: &mut Connection = &mut $connection;
-        let began = tokio::time::Instant::now();
-        loop {
-            let shared = connection.lock_shared().await;
-            let (result, again) = match connection.take().await {
-                Err(error) => (Err(error), false),
-                Ok(mut $session) => {
-                    let result = connection.finish($doing, $operation).await;
-                    let again = connection.put_back($session, result.as_ref().err()).await;
-                    (result, again)
-                }
-            };
-            connection.unlock_shared(shared);
-            match connection.lock_retry(result.as_ref().err(), began) {
-                Some(pause) => tokio::time::sleep(pause).await,
-                None if again => {}
-                None => break result,
-            }
-        }
-    }};
-}
-pub(super) use with_session;
 
 /// Waits for an operation up to its timeout.
 pub(super) async fn within<T>(

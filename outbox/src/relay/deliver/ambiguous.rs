@@ -6,10 +6,7 @@ use super::rows::CallRows;
 use crate::{
     handler::Failed,
     relay::{
-        Run,
-        connection::{Connection, with_session},
-        scheduler::availability::Admitted,
-        setup::served::Served,
+        Run, connection::with_session, scheduler::availability::Admitted, setup::served::Served,
     },
     store::Verdict,
 };
@@ -62,7 +59,7 @@ impl Run {
     /// Whether the message was blamed for its last counted failure. If its row cannot be read, it is not blamed this time.
     async fn was_blamed(&self, id: Uuid) -> bool {
         let mut connection = self.delivery_connection.lock().await;
-        let last = with_session!(*connection, "reading a message's errors", |session| session
+        let last = with_session!(connection, "reading a message's errors", |session| session
             .last_error(id));
         matches!(last, Ok(Some(text)) if text.starts_with(BLAMED))
     }

@@ -19,7 +19,12 @@ use crate::{
     handler::{Answer, CallItem, Failed, Reply},
     meter,
     publish::trace_context,
-    relay::{Run, scheduler::availability::Admitted, setup::served::Served, support::dropped},
+    relay::{
+        Run,
+        scheduler::availability::Admitted,
+        setup::served::Served,
+        support::{dropped, spawn_tracked},
+    },
     router::Callee,
 };
 
@@ -42,7 +47,7 @@ pub(crate) fn spawn(
     rows: impl IntoIterator<Item = Joining>,
 ) {
     for rows in grouped(served, rows) {
-        tasks.spawn(async move {
+        spawn_tracked(tasks, async move {
             let breaks = Arc::clone(&rows[0].leased.run.setup.breaks);
             breaks.between_polls(pin!(call(rows, callee))).await;
         });

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     handler::lease::Lease,
-    relay::{Mode, Run},
+    relay::{Mode, Run, support::spawn_tracked},
     router::{Start, Work},
     store::Claimed,
 };
@@ -75,7 +75,7 @@ pub(crate) fn spawn(
         // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {
             let (run, rows) = (Arc::clone(run), Vec::from_iter(rows));
-            run.deliveries.clone().spawn(async move {
+            spawn_tracked(&run.deliveries.clone(), async move {
                 let rows = rows.into_iter();
                 let rows = rows.map(|leased| Joining::new(leased, claimed_at, None));
                 call::spawn(&run.deliveries, &run.setup.served[route], callee, rows);

@@ -5,11 +5,7 @@ use std::time::SystemTime;
 use tokio::time::Instant;
 
 use crate::{
-    relay::{
-        Run,
-        connection::{Connection, with_session},
-        setup::served::Served,
-    },
+    relay::{Run, connection::with_session, setup::served::Served},
     store::Unavailable,
 };
 
@@ -26,7 +22,7 @@ impl Run {
         unavailable.handler = Some(served.handler.to_owned());
         let mut connection = self.delivery_connection.lock().await;
         match with_session!(
-            *connection,
+            connection,
             "reporting an outage to other relays",
             |session| session.report_outage(&unavailable, left)
         ) {

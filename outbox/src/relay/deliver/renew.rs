@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::{sync::Notify, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -38,11 +39,8 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let health = &run.setup.health_state;
     let (has_registered, mut checks) = (Arc::new(Notify::new()), JoinSet::new());
-    checks.spawn(stranded::run(
-        Arc::clone(&run),
-        Arc::clone(&has_registered),
-        done.clone(),
-    ));
+    checks
+        .spawn(stranded::run(Arc::clone(&run), Arc::clone(&has_registered), done.clone()).boxed());
     let upkeep = async {
         // While heartbeats fail, further ones would only delay the renewals.
         let mut is_registered = false;
@@ -96,7 +94,7 @@ async fn renew(run: &Run, connection: &mut Connection, life: Duration) -> Result
         let ids: Vec<_> = batch.iter().map(|row| row.lease).collect();
         // Computed before the renewal is sent, so it is never later than the deadline in the row.
         let deadline = Instant::now() + life;
-        let renewed = match with_session!(*connection, "renewing leases", |session| session
+        let renewed = match with_session!(connection, "renewing leases", |session| session
             .renew(&ids, life))
         {
             Ok(renewed) => renewed,

@@ -308,17 +308,18 @@ impl<'r> FanningOut<'r> {
     /// Fans out the next messages of a route, and returns their number. Returns 1 if it made progress in isolating a refused
     /// message instead, so that the caller continues.
     async fn next_of(&mut self, route: usize, expired: bool) -> Result<u64, Error> {
-        let mut fan_out = FanOut {
+        let fan_out = tokio::sync::Mutex::new(FanOut {
             route: self.routes[route],
             watermark: self.watermarks.of(route),
             limit: self.limit,
             expired,
             except: self.refused.iter().map(|(id, _)| *id).collect(),
             found: Vec::new(),
-        };
-        let fanned_out = with_session!(self.connection, "fanning out messages", |session| {
-            session.fan_out(&mut fan_out)
         });
+        let fanned_out = with_session!(self.connection, "fanning out messages", |session| async {
+            session.fan_out(&mut *fan_out.lock().await).await
+        });
+        let fan_out = fan_out.into_inner();
         let error = match fanned_out {
             Ok(messages) => {
                 self.limit = (self.limit * 2).min(MOST);

@@ -187,7 +187,7 @@ impl Subscribed {
                     .all(|endpoint| endpoint.topic != variant.topic)
             })
         };
-        let relays = with_session!(*connection, "listing relays", |session| session
+        let relays = with_session!(connection, "listing relays", |session| session
             .live_relays());
         relays.map_or(true, |relays| relays.iter().any(lacks_one))
     }
@@ -197,7 +197,7 @@ impl Subscribed {
             let wanted = Vec::from_iter(self.handlers.iter().map(Handler::subscription));
             return subscribe_all(connection, &wanted).await;
         }
-        let listed = with_session!(*connection, "listing subscribers", |session| session
+        let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
         let shared = Vec::from_iter(listed.iter().map(|listed| &*listed.topic));
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
@@ -211,7 +211,7 @@ impl Subscribed {
         connection: &mut Connection,
         topics: &[ServedTopic<'_>],
     ) -> Result<(), Error> {
-        let mut recorded = with_session!(*connection, "recording the relay's topics", |session| {
+        let mut recorded = with_session!(connection, "recording the relay's topics", |session| {
             session.topics()
         })?;
         self.check_groups(&recorded)?;
@@ -219,7 +219,7 @@ impl Subscribed {
         missing.retain(|served| served.is_missing_from(&recorded));
         if !missing.is_empty() {
             recorded = with_session!(
-                *connection,
+                connection,
                 "recording the relay's topics",
                 |session| async {
                     session.record_topics(&missing).await?;
@@ -329,7 +329,7 @@ async fn subscribe_all(
     }
     let mut tries = 1;
     let joined = loop {
-        match with_session!(*connection, "subscribing to a topic", |session| session
+        match with_session!(connection, "subscribing to a topic", |session| session
             .subscribe(wanted))
         {
             // The change can conflict with a concurrent unsubscribe.

@@ -4,10 +4,7 @@
 use crate::{
     DatabasePool, Error,
     error::Context as _,
-    relay::{
-        Setup,
-        connection::{Connection, with_session},
-    },
+    relay::{Setup, connection::with_session},
     sorted::VecSet,
     store::{self, Subscription, Table},
 };

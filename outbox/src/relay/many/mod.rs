@@ -17,8 +17,11 @@ use tokio::sync::{RwLock, watch};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Common, Counts, Mode, Setup, builder::AnyBuilder, connection::SharedSessions,
-    status::health::Operation, support::locked,
+    Common, Counts, Mode, Setup,
+    builder::AnyBuilder,
+    connection::SharedSessions,
+    status::health::Operation,
+    support::{locked, spawn_tracked},
 };
 use crate::{
     Error, Origin,
@@ -150,7 +153,7 @@ impl Many {
     /// Spawns a task. If the task panics, the relay stops and the panic propagates to the relay's caller.
     fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let many = Arc::clone(self);
-        self.tasks.spawn(async move {
+        spawn_tracked(&self.tasks, async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
                 locked(&many.panic).get_or_insert(panic);
                 many.common.stop.cancel();

@@ -14,11 +14,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, fan_out::Readers, maintain::TopicLane};
 use crate::{
     Error,
-    relay::{
-        Mode,
-        connection::{Connection, with_session},
-        scheduler::lane_share::LaneShare,
-    },
+    relay::{Mode, connection::with_session, scheduler::lane_share::LaneShare},
     row::{fnv::hash_32, lane::LANES},
     sorted::SortShared as _,
     store::Participation,

@@ -11,7 +11,7 @@ use crate::{
     relay::{
         Run,
         deliver::{call, leased::Leased, rows::Joining},
-        support::locked,
+        support::{locked, spawn_tracked},
     },
     router::Callee,
     store::Verdict,
@@ -43,7 +43,7 @@ pub(super) async fn joined(
         gathered.len() == 1
     };
     if is_first {
-        run.deliveries.spawn(leave(Arc::clone(run), topic, callee));
+        spawn_tracked(&run.deliveries, leave(Arc::clone(run), topic, callee));
     }
     verdict.await.ok()
 }

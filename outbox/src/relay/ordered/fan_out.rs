@@ -9,7 +9,7 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, with_session},
+        connection::with_session,
         fan_out::may_fan_out,
         setup::served::{Ordered, Part},
         status::health::Operation,

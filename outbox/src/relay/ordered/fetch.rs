@@ -13,7 +13,7 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, with_session},
+        connection::with_session,
         scheduler::{availability::FIRST_WAIT, capacity::Room, lane_prefetch::LanePrefetch},
     },
     row::lane::{LANES, LaneKey},

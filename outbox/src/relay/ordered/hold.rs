@@ -10,10 +10,7 @@ use super::{
 };
 use crate::{
     Error,
-    relay::{
-        Mode,
-        connection::{Connection, with_session},
-    },
+    relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, KeptLane},
 };

@@ -7,10 +7,7 @@ use tokio::time::Instant;
 use super::{LaneHolder, keys::Blocked};
 use crate::{
     Error,
-    relay::{
-        connection::{Connection, with_session},
-        status::health::Operation,
-    },
+    relay::{connection::with_session, status::health::Operation},
 };
 
 /// Limits the listing of blocked keys to about one tenth of the relay's time.

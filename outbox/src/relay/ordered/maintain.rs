@@ -9,10 +9,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step};
 use crate::{
     Error,
-    relay::{
-        Mode,
-        connection::{Connection, with_session},
-    },
+    relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, LaneId, Restorer},
 };

@@ -3,10 +3,7 @@
 use super::{LaneHolder, RoundKind, fan_out::Readers};
 use crate::{
     Error,
-    relay::{
-        connection::{Connection, with_session},
-        setup::served::Part,
-    },
+    relay::{connection::with_session, setup::served::Part},
     row::lane::LANES,
 };
 

@@ -7,10 +7,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step, fan_out::Readers};
 use crate::{
     Error,
-    relay::{
-        Mode,
-        connection::{Connection, with_session},
-    },
+    relay::{Mode, connection::with_session},
     row::lane::LANES,
     sorted::SortShared as _,
     store::{DbTime, LaneProbe},

@@ -5,10 +5,7 @@ use std::mem::take;
 use super::{Lane, LaneHolder, fan_out::Readers, fetch::Claimed};
 use crate::{
     Error,
-    relay::{
-        connection::{Connection, with_session},
-        status::health::Operation,
-    },
+    relay::{connection::with_session, status::health::Operation},
     row::lane::{LANES, LaneKey},
     sorted::VecSet,
 };

@@ -198,7 +198,7 @@ async fn renew(
         sleep(lease / 4).await;
         let asked_at = Instant::now();
         let renewal = async {
-            with_session!(*connection, "renewing a source's lease", |session| {
+            with_session!(connection, "renewing a source's lease", |session| {
                 session.lease_source(source, holder, lease, false)
             })
         };

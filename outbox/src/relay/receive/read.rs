@@ -19,7 +19,7 @@ use crate::{
     relay::{
         Run,
         builder::sources::Plan,
-        connection::{Connection, with_session},
+        connection::with_session,
         scheduler::backoff::Backoff,
         status::{health::Operation, sources::SourceState},
     },

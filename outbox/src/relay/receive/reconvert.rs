@@ -9,10 +9,7 @@ use super::writer::Writer;
 use crate::{
     Error,
     decode::UNREADABLE,
-    relay::{
-        Setup,
-        connection::{Connection, with_session},
-    },
+    relay::{Setup, connection::with_session},
     seal,
     source::{
         Record, UNROUTED,

@@ -185,7 +185,7 @@ impl Run {
         };
         let view = self.view(connection, max_age).await?;
         if has_news && !view.relays.is_empty() {
-            with_session!(*connection, "notifying other relays", |session| session
+            with_session!(connection, "notifying other relays", |session| session
                 .notify_relays())?;
         }
         *announced = parts;
@@ -255,7 +255,7 @@ impl Run {
             return Ok(view);
         }
         let read_at = Instant::now();
-        let mut relays = with_session!(*connection, "listing relays", |session| session
+        let mut relays = with_session!(connection, "listing relays", |session| session
             .live_relays())?;
         let is_stopping = |relay: &LiveRelay| {
             relay

@@ -127,7 +127,7 @@ impl Run {
     ) -> Result<(), Error> {
         self.setup.check_tables(connection).await?;
         if self.mode == Mode::Drain && cutoff.is_none() {
-            let now = with_session!(*connection, "reading the database's clock", |session| {
+            let now = with_session!(connection, "reading the database's clock", |session| {
                 session.now()
             });
             *cutoff = Some(now?);

@@ -112,7 +112,7 @@ async fn theirs(
     }
     let mut entry = Entry::new(&Signature::default(), "adopt");
     entry.filter = Some(serde_json::json!({ "environment": own }).to_string());
-    match with_session!(*connection, "assigning the environment", |session| session
+    match with_session!(connection, "assigning the environment", |session| session
         .adopt(own, &entry))
     {
         Ok(_) => read(connection).await,
@@ -129,7 +129,7 @@ async fn theirs(
 }
 
 async fn read(connection: &mut Connection) -> Result<Option<String>, Error> {
-    with_session!(*connection, "reading the tables' environment", |session| {
+    with_session!(connection, "reading the tables' environment", |session| {
         session.environment()
     })
 }

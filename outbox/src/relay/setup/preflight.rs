@@ -44,7 +44,7 @@ async fn check(store: &dyn Store, connection: &mut Connection, uses: Uses) -> Re
 /// Tries a write that changes nothing. A relay that cannot open its own connections, or cannot write, should not start.
 async fn try_writing(connection: &mut Connection) -> Result<(), Error> {
     let unknown_relay = Uuid::nil();
-    with_session!(*connection, "testing the relay's connection", |session| {
+    with_session!(connection, "testing the relay's connection", |session| {
         session.unregister(unknown_relay)
     })
 }

@@ -54,3 +54,11 @@ pub(super) fn spawn_boxed<T: Send + 'static>(
 ) -> JoinHandle<T> {
     tokio::spawn(futures_util::FutureExt::boxed(task))
 }
+
+/// The same in a tracker.
+pub(super) fn spawn_tracked(
+    tasks: &tokio_util::task::TaskTracker,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    tasks.spawn(futures_util::FutureExt::boxed(task));
+}

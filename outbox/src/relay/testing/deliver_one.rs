@@ -11,7 +11,7 @@ use crate::{
     error::Context as _,
     relay::{
         Common, Mode, Relay, Run,
-        connection::{Connection, with_session},
+        connection::with_session,
         deliver::{dispatch, settle, workers::Workers},
         ordered,
         scheduler::limits::Limiter,

@@ -15,6 +15,7 @@ use crate::{
     relay::{
         Run,
         connection::{Connection, with_session},
+        support::locked,
     },
     store::{
         DbTime,
@@ -61,16 +62,19 @@ impl History {
         }
         // A relay that is stopping has no time for a task in the background.
         let is_last = run.stop.is_cancelled();
+        let history = std::sync::Mutex::new(self);
         // One operation, so that lease renewals on this connection wait for one timeout at most.
-        with_session!(*connection, "recording the traffic", |session| async {
+        with_session!(connection, "recording the traffic", |session| async {
             let (minute, is_first) = match known {
                 Some((minute, _)) => (minute, false),
                 None => {
                     let (now, is_first) = session.open_minute().await?;
                     let minute = minute_of(now);
-                    self.minute = Some((minute, Instant::now() + minute.plus(MINUTE).since(now)));
+                    let mut history = locked(&history);
+                    history.minute =
+                        Some((minute, Instant::now() + minute.plus(MINUTE).since(now)));
                     if is_first && !is_last {
-                        self.maintain(run, now);
+                        history.maintain(run, now);
                     }
                     (minute, is_first)
                 }

@@ -119,7 +119,7 @@ impl Heartbeat {
                 .filter(|_| !self.omits_service_file)
                 .map(ServiceFile::text),
         };
-        let sent = with_session!(*connection, "registering the relay", |session| session
+        let sent = with_session!(connection, "registering the relay", |session| session
             .heartbeat(run.id, &served, FORGET_AFTER));
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
         sent.map(|()| run.peers.has_reported(reports))
@@ -139,12 +139,12 @@ impl Heartbeat {
         }
         let id = run.id;
         // If this fails, the entry expires on its own.
-        let removed = with_session!(*connection, "unregistering the relay", |session| session
+        let removed = with_session!(connection, "unregistering the relay", |session| session
             .unregister(id));
         if removed.is_ok() {
             if run.is_notified() {
                 // Otherwise the peers notice within a few seconds.
-                let _ = with_session!(*connection, "notifying other relays", |session| session
+                let _ = with_session!(connection, "notifying other relays", |session| session
                     .notify_relays());
             }
             self.report_traffic(run, connection).await;

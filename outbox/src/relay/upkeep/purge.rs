@@ -88,7 +88,7 @@ impl Periodic for Purger<'_> {
     async fn end(&mut self, connection: &mut Connection) {
         if self.may_hold_lock {
             // Release the lock, so that the next relay need not wait for it to expire. If this fails, the lock expires as usual.
-            let _ = with_session!(*connection, "releasing the maintenance lock", |session| {
+            let _ = with_session!(connection, "releasing the maintenance lock", |session| {
                 session.acquire_lock(MAINTENANCE_LOCK, self.run.id, Duration::ZERO)
             });
         }
@@ -98,7 +98,7 @@ impl Periodic for Purger<'_> {
 /// Records the relay's inbox retention for the relays that have none. Returns false if that should be tried again.
 async fn record(connection: &mut Connection, age: Duration) -> bool {
     let recorded = with_session!(
-        *connection,
+        connection,
         "recording the inbox's retention",
         |session| async {
             let known = session.inbox_retention().await?.unwrap_or_default();
@@ -126,7 +126,7 @@ async fn inbox(store: &dyn Store, connection: &mut Connection) {
     loop {
         tick.tick().await;
         let found = async {
-            let found = with_session!(*connection, "looking for an inbox", |session| session
+            let found = with_session!(connection, "looking for an inbox", |session| session
                 .has_inbox())?;
             Ok::<_, Error>(found && store.missing_privileges(Uses::PURGES).await?.is_none())
         };
@@ -167,7 +167,7 @@ async fn purge(
     loop {
         // Set this first: the lock may be granted even if the response is lost.
         *mine = true;
-        *mine = with_session!(*connection, "acquiring the maintenance lock", |session| {
+        *mine = with_session!(connection, "acquiring the maintenance lock", |session| {
             session.acquire_lock(MAINTENANCE_LOCK, relay, hold)
         })?;
         if !*mine {
@@ -175,14 +175,16 @@ async fn purge(
         }
         if ages.inbox.is_none() {
             // Another service may have asked for longer.
-            let asked = with_session!(*connection, "reading the inbox's retention", |session| {
+            let asked = with_session!(connection, "reading the inbox's retention", |session| {
                 session.inbox_retention()
             })?;
             ages.inbox = Some(asked.unwrap_or_default().max(INBOX));
         }
         let began = Instant::now();
-        let step = with_session!(*connection, "purging messages", |session| async {
-            let purging = match &mut purging {
+        let purging = tokio::sync::Mutex::new(&mut purging);
+        let step = with_session!(connection, "purging messages", |session| async {
+            let mut purging = purging.lock().await;
+            let purging = match &mut **purging {
                 Some(purging) => purging,
                 None => purging.insert(Purging::begin(&mut *session, ages, None).await?),
             };

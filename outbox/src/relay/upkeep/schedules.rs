@@ -101,7 +101,7 @@ impl Publisher<'_> {
         let setup = &self.run.setup;
         setup.check_tables(self.connection).await?;
         let ids: Vec<_> = setup.schedules.iter().map(|one| &one.id).collect();
-        let ticks = with_session!(*self.connection, "reading the last ticks", |session| {
+        let ticks = with_session!(self.connection, "reading the last ticks", |session| {
             session.last_ticks(&ids)
         })?;
         let asked_at = Instant::now();
@@ -125,7 +125,7 @@ impl Publisher<'_> {
         // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
         // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
         if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
-            with_session!(*self.connection, "enabling a schedule", |session| {
+            with_session!(self.connection, "enabling a schedule", |session| {
                 session.enable_schedule(&scheduled.id, now)
             })?;
         }
@@ -153,7 +153,7 @@ impl Publisher<'_> {
                 messages: &messages,
             };
             let published = with_session!(
-                *self.connection,
+                self.connection,
                 "publishing recurring messages",
                 |session| session.tick(&tick)
             )?;

@@ -69,7 +69,7 @@ pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
     let checked = async {
         run.setup.check_tables(connection).await?;
         invalid_topics(run, connection).await?;
-        let forgotten = with_session!(*connection, "ending dedup windows", |session| session
+        let forgotten = with_session!(connection, "ending dedup windows", |session| session
             .forget(CHUNK))?;
         let has_moved_rows = ordered_rows(run, connection).await?;
         Ok::<_, Error>(has_moved_rows || forgotten == u64::from(CHUNK))
@@ -86,7 +86,7 @@ async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Er
     served.sort_shared();
     served.dedup();
     let dead = with_session!(
-        *connection,
+        connection,
         "looking for undeliverable messages",
         |session| session.dead_letter_undeliverable(&served)
     )?;
@@ -115,7 +115,7 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
     // There are rarely any. This first check is cheaper than the exact one.
     let (table, wanted) = ([&setup.outbox.settings().table], Wanted::new(&[], &queues));
     let found = with_session!(
-        *connection,
+        connection,
         "looking for undeliverable messages",
         |session| session.with_work(&table, &wanted)
     )?;
@@ -155,7 +155,7 @@ async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error
         reason: Some("the newest version of the message is not ordered".to_owned()),
         ..Entry::new(&Signature::default(), "unorder")
     };
-    with_session!(*connection, "making messages unordered", |session| async {
+    with_session!(connection, "making messages unordered", |session| async {
         // Holding the lanes excludes a relay that is not in the register, such as one that drains.
         let mut is_free = session.take_lanes(holder, queue, &lanes, HOLD).await?.len() == LANES;
         for lane in 0..LANES {
@@ -178,10 +178,10 @@ async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error
 
 /// Returns the queues that have rows in lanes, and that no live relay serves in order.
 async fn unserved(connection: &mut Connection, queues: &[Queue]) -> Result<Vec<Queue>, Error> {
-    let mut waiting = with_session!(*connection, "looking for ordered messages", |session| {
+    let mut waiting = with_session!(connection, "looking for ordered messages", |session| {
         session.waits_in_lanes(queues)
     })?;
-    let relays = with_session!(*connection, "listing relays", |session| session
+    let relays = with_session!(connection, "listing relays", |session| session
         .live_relays())?;
     let served = || relays.iter().flat_map(|relay| &relay.ordered);
     waiting.retain(|queue| served().all(|served| served.borrowed() != *queue));

@@ -84,7 +84,7 @@ impl Setup {
                 .iter()
                 .map(|served| (served.route, served.retry.is_ordered)),
         );
-        with_session!(*connection, "looking for unrouted messages", |session| {
+        with_session!(connection, "looking for unrouted messages", |session| {
             session.unrouted_messages(&own, min_age)
         })
     }

@@ -16,7 +16,7 @@ use crate::{
     Error, meter,
     relay::{
         Run,
-        connection::{Connection, until_stopped, with_session, within},
+        connection::{until_stopped, with_session, within},
         scheduler::{backoff::Backoff, turns::SECOND_LOOK},
         status::health::Operation,
     },

@@ -57,7 +57,7 @@ pub(crate) async fn committed(run: &Run, connection: &mut Connection) {
     };
     loop {
         tokio::time::sleep(interval).await;
-        let changed = with_session!(*connection, "watching for messages", |session| session
+        let changed = with_session!(connection, "watching for messages", |session| session
             .changed());
         // If this is an error, the next probe reports it.
         if !matches!(changed, Ok(false)) {
@@ -73,7 +73,7 @@ async fn noticed(run: &Run, connection: &mut Connection, until: Instant) -> Opti
         return woken.await.ok();
     };
     while Instant::now() < until {
-        match with_session!(*connection, "watching for messages", |session| session
+        match with_session!(connection, "watching for messages", |session| session
             .changed())
         {
             Ok(false) => {}

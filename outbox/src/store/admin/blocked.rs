@@ -14,6 +14,7 @@ use crate::{
         lane::LaneKey,
         route::{Queue, lane_column},
     },
+    sorted::SortShared as _,
     store::{DbTime, DeadLetter, Dialect, Earlier, InLanes, Position, row::Columns as _},
 };
 
@@ -120,7 +121,9 @@ impl Executor<'_> {
     ) -> Result<BTreeMap<KeyQueue, FirstInQueue>, sqlx::Error> {
         let mut found = BTreeMap::<_, FirstInQueue>::new();
         // A queue that is listed twice would be counted twice.
-        let queues = Vec::from_iter(BTreeSet::from_iter(queues));
+        let mut queues = Vec::from_iter(queues);
+        queues.sort_shared();
+        queues.dedup();
         for chunk in queues.chunks(KEYS) {
             let places = Json::from_iter(chunk.iter().map(|(queue, key)| {
                 let lane = lane_column(Some(key.lane()));

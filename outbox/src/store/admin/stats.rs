@@ -1,7 +1,7 @@
 //! Statistics: the number of rows of each route in each state.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, HashSet},
     time::Duration,
 };
 
@@ -74,7 +74,7 @@ impl Admin {
     /// `limit` rows of each route. MySQL skips the spans without `candidates`.
     pub(crate) async fn failing(
         &self,
-        candidates: BTreeSet<Route<String>>,
+        candidates: HashSet<Route<String>>,
         topic: Option<&str>,
         limit: Option<u64>,
     ) -> Result<Vec<FailingCount>, sqlx::Error> {
@@ -130,7 +130,7 @@ impl Executor<'_> {
 async fn by_route(
     db: &mut Executor<'_>,
     names: [&'static str; 2],
-    candidates: Option<BTreeSet<Route<String>>>,
+    candidates: Option<HashSet<Route<String>>>,
     topic: Option<&str>,
     values: Vec<Value>,
 ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {

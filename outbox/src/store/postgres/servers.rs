@@ -131,28 +131,32 @@ impl Servers {
     }
 
     /// Finds the primary, for a new connection.
-    pub(super) async fn choose(self: &Arc<Self>) -> Result<Chosen, sqlx::Error> {
-        let (servers, server) = (Arc::clone(self), self.find().await?);
-        let options = Box::new(self.pools[server].current_options().await?);
-        Ok(Chosen {
-            options,
-            servers,
-            server,
+    pub(super) fn choose(self: &Arc<Self>) -> BoxFuture<'_, Result<Chosen, sqlx::Error>> {
+        Box::pin(async move {
+            let (servers, server) = (Arc::clone(self), self.find().await?);
+            let options = Box::new(self.pools[server].current_options().await?);
+            Ok(Chosen {
+                options,
+                servers,
+                server,
+            })
         })
     }
 
     /// Begins a transaction on the primary. `begin` must specify READ WRITE, so that a replica rejects it.
-    pub(super) async fn begin(
+    pub(super) fn begin(
         &self,
         begin: &'static str,
-    ) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
-        if let Some(server) = self.current() {
-            let begun = begin_on(&self.pools[server], begin).await;
-            if begun.is_ok() || self.pools.len() == 1 {
-                return begun;
+    ) -> BoxFuture<'_, Result<Transaction<'static, sqlx::Postgres>, sqlx::Error>> {
+        Box::pin(async move {
+            if let Some(server) = self.current() {
+                let begun = begin_on(&self.pools[server], begin).await;
+                if begun.is_ok() || self.pools.len() == 1 {
+                    return begun;
+                }
             }
-        }
-        begin_on(&self.pools[self.find().await?], begin).await
+            begin_on(&self.pools[self.find().await?], begin).await
+        })
     }
 
     fn current(&self) -> Option<usize> {

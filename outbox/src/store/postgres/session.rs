@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, future::BoxFuture};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, PgConnection,
     Transaction, postgres::PgRow,
@@ -186,10 +186,14 @@ impl Connected {
     }
 
     /// Begins a transaction for several statements.
-    pub(super) async fn begin(&mut self) -> Result<Transaction<'_, sqlx::Postgres>, sqlx::Error> {
-        self.server.check()?;
-        let begin = Arc::clone(&self.begin);
-        self.connection.begin_with(AssertSqlSafe(begin)).await
+    pub(super) fn begin(
+        &mut self,
+    ) -> BoxFuture<'_, Result<Transaction<'_, sqlx::Postgres>, sqlx::Error>> {
+        Box::pin(async move {
+            self.server.check()?;
+            let begin = Arc::clone(&self.begin);
+            self.connection.begin_with(AssertSqlSafe(begin)).await
+        })
     }
 }
 

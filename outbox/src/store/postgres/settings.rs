@@ -3,6 +3,7 @@
 //! The settings go into the startup packet. A pooler refuses or drops them, and they are then applied with SET. That must not happen
 //! behind a pooler in transaction mode, which would pass the changed session on to the application.
 
+use futures_util::future::BoxFuture;
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, PgConnection, Row as _,
     postgres::PgConnectOptions,
@@ -24,12 +25,14 @@ pub(super) struct SessionSettings<'s> {
 
 impl SessionSettings<'_> {
     /// Returns `None` behind a pooler that shares its sessions.
-    pub(super) async fn open(&self) -> Result<Option<PgConnection>, sqlx::Error> {
-        let connect = |options: PgConnectOptions| async move { options.connect().await };
-        let Some(mut connection) = self.connect(connect).await? else {
-            return Ok(None);
-        };
-        Ok(self.apply(&mut connection).await?.then_some(connection))
+    pub(super) fn open(&self) -> BoxFuture<'_, Result<Option<PgConnection>, sqlx::Error>> {
+        Box::pin(async move {
+            let connect = |options: PgConnectOptions| async move { options.connect().await };
+            let Some(mut connection) = self.connect(connect).await? else {
+                return Ok(None);
+            };
+            Ok(self.apply(&mut connection).await?.then_some(connection))
+        })
     }
 
     /// The first half of [`open`](Self::open).

@@ -119,7 +119,12 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
 
 /// Collects one value of each item, for an array parameter.
 pub(super) fn column<'a, I, T>(items: &'a [I], value: impl Fn(&'a I) -> T) -> Vec<T> {
-    items.iter().map(value).collect()
+    // `collect` would emit a dozen functions for each caller.
+    let mut column = Vec::with_capacity(items.len());
+    for item in items {
+        column.push(value(item));
+    }
+    column
 }
 
 /// The OIDs of built-in types and their array types, which are the same on every Postgres server.

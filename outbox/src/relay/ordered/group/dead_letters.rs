@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::{
     Error,
     relay::{
-        connection::{Connection, with_session},
+        connection::with_session,
         ordered::{LaneHolder, listing::LISTING_TIME_SHARE},
     },
     row::{lane::LaneKey, route::Queue},

@@ -2,7 +2,7 @@
 //!
 //! Operators discard by reason, so merging two causes is worse than listing one cause twice. A doubtful word is not an id.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::HashMap};
 
 use uuid::{Uuid, fmt::Hyphenated};
 
@@ -21,7 +21,7 @@ const CODE_LABELS: &str = "code err errno error http ora sha smtp sqlstate statu
 /// Merges the reasons of each topic that differ only in ids, and sorts the result by count, highest first.
 pub(super) fn merge(reasons: Vec<DeadReason>) -> Vec<DeadReason> {
     let mut merged: Vec<DeadReason> = Vec::new();
-    let mut positions = BTreeMap::new();
+    let mut positions = HashMap::new();
     for reason in reasons {
         let masked = reason.error.as_deref().map(mask_ids);
         let key = (reason.topic.clone(), masked.clone());
