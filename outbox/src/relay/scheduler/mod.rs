@@ -12,6 +12,7 @@ pub(super) mod congestion;
 pub(super) mod cooldown;
 mod evidence;
 mod isolation;
+pub(super) mod lane_backlogs;
 pub(super) mod lane_prefetch;
 pub(super) mod lane_share;
 pub(super) mod limits;

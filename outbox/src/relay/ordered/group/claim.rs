@@ -9,7 +9,7 @@ use super::places::Proof;
 use crate::{
     Error,
     relay::{
-        connection::{Connection, with_session},
+        connection::with_session,
         ordered::{
             LaneHolder, RoundKind, Step,
             fetch::number_of,
@@ -114,7 +114,13 @@ impl LaneHolder<'_> {
                     .map(|()| Outcome::Unfinished);
             }
         };
-        let needs_round = self.update_topics(topics, &claim, &found) || needs_round;
+        let mut needs_round = self.update_topics(topics, &claim, &found) || needs_round;
+        for &(lane, _) in &claim.lanes {
+            // Other lanes may have left their room to this one, so they need a claim even if this one was empty.
+            let has_more = &mut self.groups[group].backlogs.has_more[lane];
+            needs_round |= *has_more && found.rows.is_empty();
+            *has_more = found.has_more[lane] && !found.rows.is_empty();
+        }
         let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
         let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
             || found.has_more.contains(&true)

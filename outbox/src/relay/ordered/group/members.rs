@@ -118,13 +118,14 @@ impl<'r> LaneHolder<'r> {
             lanes: &group.load.lanes,
             budget: &group.load.budget,
         };
-        let mut room = run.in_flight.capacity().for_lanes(&LaneDemand {
+        let demand = LaneDemand {
             lanes: load.prefetches(run, &mut group.prefetch, lanes),
             in_flight: load.lanes.total(),
             allowance: of_handlers.min(of_slots).unwrap_or_default(),
             may_wait: !is_idle && !self.has_cooled_down,
             updates_rows: false,
-        });
+        };
+        let mut room = run.in_flight.capacity().for_lanes(&demand);
         if run.gate.is_stalled() {
             load.add_spare(lanes, &mut room);
         }
@@ -140,6 +141,7 @@ impl<'r> LaneHolder<'r> {
                 .iter()
                 .for_each(|it| run.slots.wait_for_turn(&it.limiter));
         }
+        group.backlogs.take_turns(lanes, &demand.lanes, &mut room);
         (room, reserved)
     }
 }

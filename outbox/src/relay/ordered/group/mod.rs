@@ -12,7 +12,10 @@ use tokio::time::Instant;
 
 use super::lanes::{GroupLoad, LaneStates};
 use crate::{
-    relay::{Run, scheduler::lane_prefetch::LanePrefetch},
+    relay::{
+        Run,
+        scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
+    },
     row::lane::LANES,
     sorted::SortShared as _,
 };
@@ -33,6 +36,7 @@ pub(super) struct Group {
     recovering_since: [Option<Instant>; LANES],
     /// Since when each lane has had no room.
     full_since: [Option<Instant>; LANES],
+    backlogs: LaneBacklogs,
 }
 
 impl Group {
@@ -65,6 +69,7 @@ impl Group {
                     }),
                     prefetch: [LanePrefetch::new(Instant::now(), LANES); LANES],
                     full_since: [None; LANES],
+                    backlogs: LaneBacklogs::default(),
                     recovering_since: [None; LANES],
                 });
             }

@@ -1,0 +1,94 @@
+//! Lets the lanes of a group take turns while they have a backlog.
+//!
+//! A group's claim reads and updates each of its lanes once for every topic. Many rows from a few lanes therefore cost much less than a
+//! few rows from each.
+
+use super::capacity::{CLAIM_BATCH, Room};
+use crate::row::lane::LANES;
+
+/// The most rows that a lane gets in its turn. The relay's prefetch must cover several lanes, because each may have only one key.
+const TURN: usize = CLAIM_BATCH / 4;
+
+#[derive(Debug, Default)]
+pub(crate) struct LaneBacklogs {
+    /// The lanes in which their last claim has left rows.
+    pub(crate) has_more: [bool; LANES],
+    /// The lane that has the next turn.
+    next: usize,
+}
+
+impl LaneBacklogs {
+    /// Gives the room of the lanes with a backlog to those whose turn it is, up to their unused prefetches. If those are small, as with a
+    /// slow handler, every lane has a turn in each claim.
+    pub(crate) fn take_turns(
+        &mut self,
+        lanes: &[usize],
+        prefetches: &[(usize, usize)],
+        room: &mut Room,
+    ) {
+        let limits = &mut room.per_lane;
+        // With less room, the claim chooses the earliest rows of all lanes.
+        let Some(unused) = room.rows.checked_sub(limits.iter().sum()) else {
+            return;
+        };
+        let first = lanes.partition_point(|lane| *lane < self.next);
+        let mut turns = Vec::from_iter((first..lanes.len()).chain(0..first));
+        turns.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
+        let all = unused + turns.iter().map(|n| limits[*n]).sum::<usize>();
+        let mut left = all;
+        for n in turns {
+            let turn = prefetches[n].1.min(TURN).max(limits[n]).min(all);
+            // A lane that got only the remainder would lose its turn, and it could be the same lane each time.
+            limits[n] = if turn <= left { turn } else { 0 };
+            left = left.saturating_sub(turn);
+            if limits[n] > 0 {
+                self.next = lanes[n] + 1;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limits of one claim from all lanes.
+    fn limits(backlogs: &mut LaneBacklogs, rows: usize, unused: usize) -> Vec<usize> {
+        let mut room = Room {
+            rows,
+            per_lane: vec![unused.min(rows / LANES); LANES],
+            filling: rows,
+            bytes: u32::MAX,
+        };
+        backlogs.take_turns(
+            &Vec::from_iter(0..LANES),
+            &[(unused, unused); LANES],
+            &mut room,
+        );
+        assert!(room.per_lane.iter().sum::<usize>() <= rows);
+        room.per_lane
+    }
+
+    #[test]
+    fn lanes_with_a_backlog_get_equal_turns_and_the_others_keep_their_limits() {
+        for (rows, quiet) in [(256, 0), (768, 0), (1_000, 0), (1_000, 10)] {
+            let (mut backlogs, mut sums) = (LaneBacklogs::default(), [0; LANES]);
+            backlogs.has_more[quiet..].fill(true);
+            for _ in 0..3 * LANES {
+                let limits = limits(&mut backlogs, rows, 2_000);
+                assert!(limits.contains(&0));
+                assert_eq!(limits[..quiet], vec![rows / LANES; quiet]);
+                sums.iter_mut()
+                    .zip(limits)
+                    .for_each(|(sum, limit)| *sum += limit);
+            }
+            assert!(
+                sums[quiet..]
+                    .iter()
+                    .all(|sum| *sum > 0 && *sum == sums[quiet]),
+                "{sums:?}"
+            );
+            assert_eq!(limits(&mut backlogs, rows, 8), [8; LANES]);
+        }
+    }
+}
