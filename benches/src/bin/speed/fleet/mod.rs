@@ -42,12 +42,14 @@ const RIVER: Candidate = Candidate {
 };
 
 /// In the order of their turns. The closest comparisons are neighbours, because a machine's speed drifts.
-const CANDIDATES: [Candidate; 8] = [
+const CANDIDATES: [Candidate; 10] = [
     RIVER,
     Candidate::outbox("one", "fleet-one", Topics::One),
+    Candidate::outbox("earlier-plain", "earlier fleet-plain", Topics::Plain),
     Candidate::outbox("plain", "fleet-plain", Topics::Plain),
     BY_HAND,
     Candidate::outbox("mixed", "fleet-mixed", Topics::Mixed),
+    Candidate::outbox("earlier-mixed", "earlier fleet-mixed", Topics::Mixed),
     Candidate::outbox("mixed-320", "fleet-mixed-320", Topics::Mixed320),
     Candidate::outbox("ordered", "fleet-ordered", Topics::Ordered),
     Candidate::outbox("enum", "fleet-enum", Topics::Enum),
