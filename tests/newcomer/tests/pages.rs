@@ -241,7 +241,7 @@ fn the_manual_is_short() {
     let mut pages = manual();
     pages.retain(|page| page.name() != "commands.md");
     let all = index().words() + pages.iter().map(Page::words).sum::<usize>();
-    assert!(all <= 65_000, "the manual has {all} words");
+    assert!(all <= 60_000, "the manual has {all} words");
 
     let path = [
         "getting-started",
