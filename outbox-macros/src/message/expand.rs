@@ -139,8 +139,8 @@ pub(super) fn unread_warning(message: &Message) -> TokenStream {
         reads: earlier.collect(),
     };
     // A publisher's type is never read here, and a reader's type is never published.
-    match message.is_read_elsewhere || message.role.is_some() {
-        true if message.role == Some(Role::Reader) => {
+    match message.role {
+        Some(Role::Reader) => {
             let (at, allow, earlier) = (krate.at(span), reader.allow, reader.always_used());
             let viewed = unread::topic_used(
                 &quote_spanned!(span=> <#ident as #at::Message>::TOPIC),
@@ -149,8 +149,9 @@ pub(super) fn unread_warning(message: &Message) -> TokenStream {
             );
             quote!(#earlier #allow #viewed)
         }
-        true => reader.always_used(),
-        false => reader.with_warning(
+        Some(_) => reader.always_used(),
+        None if message.is_read_elsewhere => reader.always_used(),
+        None => reader.with_warning(
             message.version,
             event
                 .as_ref()

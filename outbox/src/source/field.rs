@@ -5,9 +5,10 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::sorted::inserted;
 use serde::{Deserialize, Deserializer, de::Visitor};
 use serde_json::{Value, value::RawValue};
+
+use crate::sorted::inserted;
 
 /// Returns the string at a JSON pointer, even if other parts of the body cannot be decoded. A source can use it to find an id or a topic.
 ///

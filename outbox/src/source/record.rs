@@ -9,9 +9,10 @@ use std::{
     },
 };
 
-use crate::sorted::inserted;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
+
+use crate::sorted::inserted;
 
 /// A record that exceeds the outbox's limits is still stored whole, as long as neither its body nor its headers exceed this size.
 pub(super) const WHOLE_BYTES: usize = 16 * 1024 * 1024;

@@ -6,12 +6,12 @@
 use super::capacity::{CLAIM_BATCH, Room};
 use crate::row::lane::LANES;
 
-/// The most rows that a lane gets in its turn. The relay's prefetch must cover several lanes, because each may have only one key.
+/// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
 const TURN: usize = CLAIM_BATCH / 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct LaneBacklogs {
-    /// The lanes in which their last claim has left rows.
+    /// Whether each lane still had rows after its last claim.
     pub(crate) has_more: [bool; LANES],
     /// The lane that has the next turn.
     next: usize,

@@ -45,7 +45,7 @@ impl<const HASH: u64, const VERSION: u32> ReadBy<Nobody> for TopicId<HASH, VERSI
 #[derive(Debug)]
 pub struct Offered<T>(PhantomData<T>);
 
-/// The reader that every topic has.
+/// The default argument of [`ReadBy`], which stands for no reader.
 pub type Nobody = Offered<&'static dyn Any>;
 
 impl<T> Not for Offered<T> {

@@ -74,6 +74,7 @@ impl Executor<'_> {
         queue: Queue<&str>,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let after = Route::unordered(queue, BEFORE_ALL).owned();
+        // No lane has this index, so the route sorts after all others of the queue.
         let end = Route {
             lane: Some(crate::row::lane::LANES),
             ..after.clone()
