@@ -130,6 +130,10 @@ fn exactly_the_messages_that_no_router_reads_cause_a_warning() {
 fn a_reader_that_does_not_name_the_type_counts_too() {
     let view = r#"#[message(topic = "b", role = reader)] pub struct View; #[handler] async fn on(_: View) {}"#;
     let generic = "#[derive(Event)] pub enum Only<M: Message> { It(M) } type Taken = Only<New>; #[handler] async fn on(_: Taken) {}";
+    let nested = &generic.replace(
+        "type Taken = Only<New>;",
+        "#[derive(Event)] enum Taken { A(Only<New>) }",
+    )[..];
     let other_router = r#"mod inner { pub fn routes() -> outbox::Router<crate::Bus> { outbox::router!["b" => crate::Bus] } }"#;
     for (items, entries, expected) in [
         ("", r#""b" => Bus"#, &["New", "Old"][..]),
@@ -143,6 +147,7 @@ fn a_reader_that_does_not_name_the_type_counts_too() {
         ),
         (view, "on", &["New", "Old"]),
         (generic, "on", &[]),
+        (nested, "on", &[]),
     ] {
         let code = format!(
             r#"use outbox::*; {SINK} {VERSIONS} const NAME: &str = "b"; #[message(topic = NAME)] struct B; {items}
