@@ -17,9 +17,10 @@ use super::{
     },
     ended,
     in_order::{self, position},
+    key_routes::{key_routes, queue_of},
     session::Connected,
     values::{BindRange as _, hex},
-    variants::{for_routes, key_routes, survey, survey_queues},
+    variants::{for_routes, survey, survey_queues},
 };
 use crate::row::{
     lane::LaneKey,
@@ -27,7 +28,7 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, survey, heads, lines, key_routes, live, restore, free_expired, due, lock, unsorted, spread,
+    holders, take, keep, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, due, lock, unsorted, spread,
 );
 
 #[async_trait]
@@ -115,7 +116,7 @@ impl Lanes for Connected {
         let mut lines: HashMap<(usize, LaneKey), BlockedKey> = HashMap::new();
         for (route, row) in routes.iter().zip(&rows) {
             let (is_dead, wait) = (row.flag(0)?, row.maybe_age(1)?);
-            let queue = queues.iter().position(|queue| is_in(route, *queue));
+            let queue = queues.iter().position(|queue| *queue == queue_of(route));
             let Some((queue, key)) = queue
                 .zip(route.blocked_key)
                 .filter(|_| is_dead || wait.is_some())
@@ -219,12 +220,6 @@ impl Connected {
     }
 }
 
-/// Compares as the server does, which ignores trailing spaces.
-fn is_in(route: &Route<&str>, queue: Queue<&str>) -> bool {
-    route.queue.topic.trim_end() == queue.topic
-        && route.queue.subscriber.trim_end() == queue.subscriber
-}
-
 /// `routes` must cover all rows of the lanes, and may include those of other lanes.
 async fn restore(
     outbox: &Prepared,
@@ -236,7 +231,7 @@ async fn restore(
     routes.retain(|route| {
         let found = lanes
             .iter()
-            .position(|&(queue, lane)| route.lane == Some(lane) && is_in(route, queue));
+            .position(|&(queue, lane)| route.lane == Some(lane) && queue == queue_of(route));
         lane_of.extend(found);
         found.is_some()
     });

@@ -20,6 +20,7 @@ mod catalog;
 mod claim;
 mod connect;
 mod in_order;
+mod key_routes;
 mod lanes;
 mod listed;
 mod migrate;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use sqlx::{MySqlConnection, mysql::MySqlRow};
 
-use super::super::{DbTime, Executor, LaneProbe, On, Prepared, row::Columns as _, sql::fill};
+use super::super::{DbTime, Executor, LaneProbe, On, Prepared, row::Columns as _};
 use crate::row::{
     lane::LaneKey,
     route::{Queue, Route, Variant, lane_column},
@@ -20,12 +20,6 @@ pub(super) type Part = (Option<usize>, Option<LaneKey>);
 /// Up to this distance between a lane's lowest and highest version, searching every variant in between is cheaper than finding out
 /// which of them have rows.
 const CLOSE_VERSIONS: i32 = 2;
-
-/// Upper limit on the queues in one range scan. With many more, the optimizer runs out of its memory for ranges and reads every row.
-const SCANNED_QUEUES: usize = 256;
-
-/// Upper limit on the rows of blocked keys that one scan reads.
-const SCANNED_ROWS: u64 = 30_000;
 
 /// Returns the current time and the state of the queue, in a probe that lists no due times yet. Also returns routes that cover all
 /// rows of these parts of the queue. Some of the routes may have no rows.
@@ -83,44 +77,6 @@ pub(super) async fn survey_queues<'q>(
         (probe.is_paused, probe.has_subscribers) = (row.flag(4)?, row.flag(5)?);
     }
     Ok((probe, routes))
-}
-
-/// Returns the routes of these queues' blocked keys. In a queue with too many such rows, it skips over the large routes instead.
-pub(super) async fn key_routes(
-    outbox: &Prepared,
-    connection: &mut MySqlConnection,
-    queues: &[Queue<&str>],
-) -> Result<Vec<Route<String>>, sqlx::Error> {
-    let mut routes = Vec::new();
-    let mut lists = Vec::from_iter(queues.chunks(SCANNED_QUEUES).map(<[_]>::to_vec));
-    while let Some(mut queues) = lists.pop() {
-        // Few different lengths keep the number of prepared statements low.
-        let length = queues.len().next_power_of_two();
-        let conditions = vec!["o.topic = ? AND o.subscriber = ?"; length].join(" OR ");
-        let mut scan =
-            super::query(&fill(&outbox.mysql().lanes.key_routes, "queues", &conditions).into());
-        for queue in queues.iter().cycle().take(length) {
-            scan = scan.bind(queue.topic).bind(queue.subscriber);
-        }
-        let (known, mut rows) = (routes.len(), vec![0; queues.len()]);
-        for row in scan.bind(SCANNED_ROWS).fetch_all(&mut *connection).await? {
-            let route = row.route(0)?;
-            let queue = queues.iter().position(|it| *it == route.queue.borrowed());
-            rows[queue.unwrap_or_default()] += row.rows(7)?;
-            routes.push(route);
-        }
-        if rows.iter().sum::<u64>() == SCANNED_ROWS
-            && let Some(largest) = (0..rows.len()).max_by_key(|n| rows[*n])
-        {
-            routes.truncate(known);
-            let mut db = Executor::borrowing(outbox, On::Mysql(&mut *connection));
-            routes.extend(db.routes_of_queue(queues.remove(largest)).await?);
-            // Halve the rest, because many small queues can reach the limit too.
-            lists.extend(queues.chunks(rows.len().div_ceil(2)).map(<[_]>::to_vec));
-        }
-    }
-    routes.retain(|route| route.blocked_key.is_some());
-    Ok(routes)
 }
 
 /// Runs a statement that binds a JSON array of routes.

@@ -82,6 +82,12 @@ SELECT {{route_of(few)}}, COUNT(*) FROM (
     LIMIT ?) AS few
 GROUP BY {{route_of(few)}};
 
+-- name: all_routes
+-- If routes are large, the server skips from one to the next, in a loose index scan. With wrong statistics it reads the whole index,
+-- which the time limit cuts short. Do not add a condition: with ranges, the loose scan of MySQL 8.0.21 omits routes.
+/*M! SET STATEMENT max_statement_time = 0.5 FOR */
+SELECT /*+ MAX_EXECUTION_TIME(500) */ {{route_of(o)}} FROM `outbox` AS o FORCE INDEX (route) GROUP BY {{route_of(o)}};
+
 -- name: live
 -- Binds a JSON array of routes. Returns the time left on each lease, the position of its route, the row's id, and whether the row gets
 -- its attempt back. Locks the rows, so that none is renewed or settled while others are restored.

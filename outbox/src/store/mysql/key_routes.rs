@@ -1,0 +1,112 @@
+//! Finds the routes of blocked keys with at most two statements, unless the server's statistics mislead it.
+
+use std::collections::HashSet;
+
+use sqlx::MySqlConnection;
+
+use super::super::{Executor, On, Prepared, row::Columns as _, sql::fill};
+use crate::row::route::{Queue, Route};
+
+/// Upper limit on the queues in one range scan. With many more, the optimizer runs out of its memory for ranges and reads every row.
+const SCANNED_QUEUES: usize = 256;
+
+/// Upper limit on the rows of blocked keys that one scan reads.
+const SCANNED_ROWS: u64 = 30_000;
+
+/// The errors of MariaDB and MySQL for a statement that has reached its time limit.
+const TIMEOUTS: [u16; 2] = [1969, 3024];
+
+enum Scanned {
+    All(Vec<Route<String>>),
+    /// The scan has reached its limit. It has read the most rows from the queue at this position.
+    Cut {
+        largest: usize,
+    },
+}
+
+pub(super) async fn key_routes(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    queues: &[Queue<&str>],
+) -> Result<Vec<Route<String>>, sqlx::Error> {
+    if queues.is_empty() {
+        return Ok(Vec::new());
+    }
+    if queues.len() <= SCANNED_QUEUES
+        && let Scanned::All(routes) = scan(outbox, connection, queues).await?
+    {
+        return Ok(routes);
+    }
+    let mut routes = match super::query(&outbox.mysql().lanes.all_routes)
+        .fetch_all(&mut *connection)
+        .await
+    {
+        Err(error) if super::code(&error).is_some_and(|code| TIMEOUTS.contains(&code)) => {
+            in_parts(outbox, connection, queues).await?
+        }
+        rows => rows?
+            .iter()
+            .map(|row| row.route(0))
+            .collect::<Result<_, _>>()?,
+    };
+    let queues = HashSet::<_>::from_iter(queues.iter().copied());
+    routes.retain(|route| route.blocked_key.is_some() && queues.contains(&queue_of(route)));
+    Ok(routes)
+}
+
+/// The queue as the server compares it, which ignores trailing spaces.
+pub(super) fn queue_of<S: AsRef<str>>(route: &Route<S>) -> Queue<&str> {
+    Queue {
+        topic: route.queue.topic.as_ref().trim_end(),
+        subscriber: route.queue.subscriber.as_ref().trim_end(),
+    }
+}
+
+/// Sends more statements, none of whose costs depends on statistics. Can also return routes without a blocked key.
+async fn in_parts(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    queues: &[Queue<&str>],
+) -> Result<Vec<Route<String>>, sqlx::Error> {
+    let mut routes = Vec::new();
+    let mut lists = Vec::from_iter(queues.chunks(SCANNED_QUEUES).map(<[_]>::to_vec));
+    while let Some(mut queues) = lists.pop() {
+        match scan(outbox, connection, &queues).await? {
+            Scanned::All(found) => routes.extend(found),
+            Scanned::Cut { largest } => {
+                let half = queues.len().div_ceil(2);
+                let mut db = Executor::borrowing(outbox, On::Mysql(&mut *connection));
+                routes.extend(db.routes_of_queue(queues.remove(largest)).await?);
+                // Halve the rest, because many small queues can reach the limit too.
+                lists.extend(queues.chunks(half).map(<[_]>::to_vec));
+            }
+        }
+    }
+    Ok(routes)
+}
+
+async fn scan(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    queues: &[Queue<&str>],
+) -> Result<Scanned, sqlx::Error> {
+    // Few different lengths keep the number of prepared statements low.
+    let length = queues.len().next_power_of_two();
+    let conditions = vec!["o.topic = ? AND o.subscriber = ?"; length].join(" OR ");
+    let mut scan =
+        super::query(&fill(&outbox.mysql().lanes.key_routes, "queues", &conditions).into());
+    for queue in queues.iter().cycle().take(length) {
+        scan = scan.bind(queue.topic).bind(queue.subscriber);
+    }
+    let (mut routes, mut rows) = (Vec::new(), vec![0; queues.len()]);
+    for row in scan.bind(SCANNED_ROWS).fetch_all(connection).await? {
+        let route = row.route(0)?;
+        let queue = queues.iter().position(|it| *it == queue_of(&route));
+        rows[queue.unwrap_or_default()] += row.rows(7)?;
+        routes.push(route);
+    }
+    Ok(match (0..rows.len()).max_by_key(|n| rows[*n]) {
+        Some(largest) if rows.iter().sum::<u64>() == SCANNED_ROWS => Scanned::Cut { largest },
+        _ => Scanned::All(routes),
+    })
+}
