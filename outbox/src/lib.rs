@@ -49,6 +49,7 @@ mod schedule;
 
 // The operator's API, and code that all other modules use.
 mod cause;
+mod collect;
 mod config;
 mod error;
 mod meter;

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::{Activity, Bottleneck, Endpoint, EndpointRole, Paused, RouteStats, Stats, Unavailable};
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     sorted::{VecMap, VecSet},
     store::pause_of,
@@ -150,7 +151,7 @@ impl Stats {
                 topic.paused = Some(paused);
             }
         }
-        let mut topics: Vec<_> = topics.into_values().collect();
+        let mut topics = topics.into_values().collect_vec();
         // A relay can receive a topic that it does not deliver, and a failing source may not have stored any message yet.
         for source in self.relays.iter().flat_map(|relay| &relay.endpoints) {
             if source.error.is_some()
@@ -209,7 +210,7 @@ fn add_reports<'s>(topics: &mut [TopicStatus<'s>], stats: &'s Stats) {
             .iter()
             .copied()
             .filter(|source| source.topic == queue.0)
-            .collect();
+            .collect_vec();
         // A destination can be unavailable before the first message is published.
         topic.unavailable = topic.unavailable.or(outages.get(topic.name).copied());
     }
@@ -263,6 +264,6 @@ impl<'s> TopicStatus<'s> {
             (Problem::Paused, self.paused.is_some()),
         ];
         let found = all.into_iter().filter(|(_, is_there)| *is_there);
-        found.map(|(problem, _)| problem).collect()
+        found.map(|(problem, _)| problem).collect_vec()
     }
 }

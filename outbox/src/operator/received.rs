@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     Error, Outbox,
+    collect::CollectVec as _,
     error::Context as _,
     sorted::inserted,
     source::UNROUTED,
@@ -27,7 +28,10 @@ impl Outbox {
             .await
             .context("listing received topics")?;
         topics.retain(|_, topic| topic.is_received);
-        Ok(topics.into_keys().chain([UNROUTED.to_owned()]).collect())
+        Ok(topics
+            .into_keys()
+            .chain([UNROUTED.to_owned()])
+            .collect_vec())
     }
 }
 

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     Error, LiveRelay, Outbox, Paused, Unavailable,
+    collect::CollectVec as _,
     error::Context as _,
     meter,
     row::route::{Queue, Route},
@@ -373,7 +374,7 @@ fn blocking<'c>(counts: &'c [RouteCount], failing: &[FailingCount]) -> Vec<&'c R
             )
         })
     });
-    first.map(|count| &count.route).collect()
+    first.map(|count| &count.route).collect_vec()
 }
 
 impl RouteStats {

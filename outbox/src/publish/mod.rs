@@ -42,6 +42,7 @@ pub(crate) use self::{
 pub use crate::store::Fate;
 use crate::{
     Error, Outbox, Published,
+    collect::CollectVec as _,
     error::Kind,
     store::{self, Envelope},
 };
@@ -274,7 +275,7 @@ impl Outbox {
         let envelopes = messages
             .into_iter()
             .map(|message| message.publication().envelope(self))
-            .collect();
+            .try_collect_vec();
         write(self.clone(), envelopes, tx.enlist())
     }
 }

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Dialect, Privilege, Version};
-use crate::{Error, sorted::SortShared as _};
+use crate::{Error, collect::CollectVec as _, sorted::SortShared as _};
 
 /// The catalog of a database that has roles.
 #[async_trait]
@@ -40,7 +40,7 @@ pub(crate) trait Catalog: Send + Sync {
                 is_missing,
             )
         });
-        Ok(tables.collect())
+        Ok(tables.collect_vec())
     }
 
     /// If the outbox's database is read-only in a way that opening a session does not reveal, returns the statement that ends that.
@@ -86,21 +86,24 @@ pub(crate) trait Catalog: Send + Sync {
     /// Lists privileges for a message.
     fn describe(&self, privileges: &[Privilege]) -> String {
         let tables = self.by_table(privileges).into_iter();
-        Vec::from_iter(tables.map(|(table, actions)| format!("{actions} on {table}"))).join(", ")
+        tables
+            .map(|(table, actions)| format!("{actions} on {table}"))
+            .collect_vec()
+            .join(", ")
     }
 
     fn grants(&self, privileges: &[Privilege], grantee: &str) -> Vec<String> {
         let tables = self.by_table(privileges).into_iter();
         tables
             .map(|(table, actions)| format!("GRANT {actions} ON {table} TO {grantee};"))
-            .collect()
+            .collect_vec()
     }
 
     fn revocations(&self, privileges: &[Privilege], grantee: &str) -> Vec<String> {
         let tables = self.by_table(privileges).into_iter();
         tables
             .map(|(table, actions)| format!("REVOKE {actions} ON {table} FROM {grantee};"))
-            .collect()
+            .collect_vec()
     }
 }
 

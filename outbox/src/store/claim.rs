@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::{Address, DbTime, row::Columns};
 use crate::{
+    collect::CollectVec as _,
     expiry::{OnExpiry, StoredExpiry},
     lifecycle::Retry,
     row::route::Route,
@@ -203,15 +204,15 @@ impl Probe {
             due: self
                 .due
                 .extract_if(.., |(route, _)| *route >= first)
-                .collect(),
+                .collect_vec(),
             leased: self
                 .leased
                 .extract_if(.., |(route, _)| *route >= first)
-                .collect(),
+                .collect_vec(),
             withheld: self
                 .withheld
                 .extract_if(.., |it| it.route >= first)
-                .collect(),
+                .collect_vec(),
             ..Self::default()
         }
         .for_fan_out();

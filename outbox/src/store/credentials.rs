@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use crate::collect::CollectVec as _;
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, join_all, select_ok},
@@ -172,9 +173,12 @@ impl Provider {
             return Ok(());
         }
         let logins = self.answers().logins.clone();
-        let (_, others) = select_ok(Vec::from_iter(
-            logins.into_iter().map(|(login, _)| self.ask(login).boxed()),
-        ))
+        let (_, others) = select_ok(
+            logins
+                .into_iter()
+                .map(|(login, _)| self.ask(login).boxed())
+                .collect_vec(),
+        )
         .await?;
         let _ = timeout(SLOW, join_all(others)).await;
         Ok(())

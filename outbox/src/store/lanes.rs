@@ -14,7 +14,10 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claimed, DbTime, GroupClaim, GroupRows, row::Columns};
-use crate::row::{lane::LaneKey, route::Queue};
+use crate::{
+    collect::CollectVec as _,
+    row::{lane::LaneKey, route::Queue},
+};
 
 /// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
@@ -35,9 +38,9 @@ pub(crate) trait Lanes: Send {
         lanes: &[usize],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let asked = Vec::from_iter(lanes.iter().map(|lane| (queue, *lane)));
+        let asked = lanes.iter().map(|lane| (queue, *lane)).collect_vec();
         let taken = self.acquire_lanes(relay, &asked, hold).await?;
-        Ok(taken.into_iter().map(|n| lanes[n]).collect())
+        Ok(taken.into_iter().map(|n| lanes[n]).collect_vec())
     }
 
     /// Renews these lanes for `hold` from now, and returns the positions in `lanes` of those that were renewed. Any other lane has
@@ -60,7 +63,7 @@ pub(crate) trait Lanes: Send {
         queue: Queue<&str>,
         lanes: &[usize],
     ) -> Result<(), sqlx::Error> {
-        let lanes = Vec::from_iter(lanes.iter().map(|lane| (queue, *lane)));
+        let lanes = lanes.iter().map(|lane| (queue, *lane)).collect_vec();
         self.release_lanes(relay, &lanes).await
     }
 
@@ -152,7 +155,7 @@ pub(super) fn positions(
         ));
     }
     let is_found = |n: &usize| found.contains(&(lanes[*n].0.owned(), Some(lanes[*n].1)));
-    Ok((0..lanes.len()).filter(is_found).collect())
+    Ok((0..lanes.len()).filter(is_found).collect_vec())
 }
 
 /// The result of probing lanes.
@@ -208,7 +211,7 @@ pub(crate) struct KeptLane {
 
 impl KeptLane {
     pub(super) fn ids(lanes: &[Self]) -> Vec<LaneId<'static>> {
-        lanes.iter().map(|it| (it.queue, it.lane)).collect()
+        lanes.iter().map(|it| (it.queue, it.lane)).collect_vec()
     }
 }
 
@@ -390,7 +393,7 @@ impl OrderedRow {
         token: impl Fn(usize) -> Result<Uuid, sqlx::Error>,
     ) -> Result<Vec<Self>, sqlx::Error> {
         let rows = rows.iter().enumerate().map(|(n, row)| {
-            Ok(Self {
+            Ok::<_, sqlx::Error>(Self {
                 version: row.count(Claimed::NOW + 1)?,
                 failed: row.count(Claimed::NOW + 2)?,
                 sealed: row.flag(Claimed::NOW + 3)?,
@@ -400,7 +403,7 @@ impl OrderedRow {
                 row: Claimed::of(row, row.time(Claimed::NOW)?)?,
             })
         });
-        let mut rows = rows.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        let mut rows = rows.try_collect_vec()?;
         rows.sort_by_cached_key(Self::position);
         Ok(rows)
     }

@@ -4,7 +4,7 @@ pub(crate) use outbox_migrations::LATEST;
 use outbox_migrations::{Migration, Scripts};
 
 use super::Table;
-use crate::Error;
+use crate::{Error, collect::CollectVec as _};
 
 /// The migration that stops the relays of earlier formats, and starts the transition for their publishers.
 pub(crate) const SWITCH: i32 = 8;
@@ -73,7 +73,7 @@ impl Migrations {
                     .concat(),
             }
         });
-        scripts.collect()
+        scripts.collect_vec()
     }
 
     /// Returns the script that ends the transition of this table.

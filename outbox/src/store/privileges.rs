@@ -2,7 +2,7 @@
 
 use self::Role::{Application, Auditor, JournalPurger, Operator, Privacy, Publisher, Relay};
 use super::{Dialect, Uses};
-use crate::sorted::SortShared as _;
+use crate::{collect::CollectVec as _, sorted::SortShared as _};
 
 /// A kind of database role. One database role can be of several kinds. See [Privileges](crate::docs::privileges).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -275,7 +275,7 @@ impl Purpose {
             .iter()
             .filter(|purpose| purpose.only_on.is_none_or(|only| only == dialect))
             .filter(|purpose| purpose.roles.iter().any(|role| roles.contains(role)))
-            .collect()
+            .collect_vec()
     }
 
     pub(crate) fn privileges(&self) -> Vec<Privilege> {

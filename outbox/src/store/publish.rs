@@ -9,7 +9,10 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Depth, Foreign, Prepared, row::Columns, time::micros};
-use crate::{Error, MessageState, error::Kind, expiry::Expires, meter, row::route::Variant};
+use crate::{
+    Error, MessageState, collect::CollectVec as _, error::Kind, expiry::Expires, meter,
+    row::route::Variant,
+};
 
 /// A connection on which a publisher's transaction is open.
 #[derive(Debug)]
@@ -213,7 +216,7 @@ impl Existing {
                 state: MessageState::parse(&row.text(3)?).unwrap_or(MessageState::Pending),
             })
         });
-        existing.collect()
+        existing.try_collect_vec()
     }
 }
 
@@ -256,7 +259,7 @@ async fn insert_fresh(
     chunk: &[Envelope],
     published: &mut Vec<Published>,
 ) -> Result<(), Error> {
-    let rows: Vec<&Envelope> = chunk.iter().collect();
+    let rows: Vec<&Envelope> = chunk.iter().collect_vec();
     if writer.insert_fresh(&rows).await? != rows.len() {
         return Err(Error::new(Kind::Skipped));
     }
@@ -276,7 +279,7 @@ async fn insert_chunk(
     published: &mut Vec<Published>,
 ) -> Result<(), Error> {
     let mut fates: HashMap<usize, Fate> = HashMap::new();
-    let mut open: Vec<usize> = (0..chunk.len()).collect();
+    let mut open: Vec<usize> = (0..chunk.len()).collect_vec();
     let mut fruitless = 0;
     while !open.is_empty() {
         // If an id occurs twice in a chunk, each round inserts only its first remaining occurrence.
@@ -285,8 +288,8 @@ async fn insert_chunk(
             .iter()
             .copied()
             .filter(|&n| ids.insert(chunk[n].id))
-            .collect();
-        let rows: Vec<&Envelope> = first.iter().map(|&n| &chunk[n]).collect();
+            .collect_vec();
+        let rows: Vec<&Envelope> = first.iter().map(|&n| &chunk[n]).collect_vec();
         let written = writer.insert(&rows).await?;
         let before = open.len();
         for n in first {
@@ -324,7 +327,7 @@ async fn resolve(
     if open.is_empty() {
         return Ok(());
     }
-    let rows: Vec<&Envelope> = open.iter().map(|&n| &chunk[n]).collect();
+    let rows: Vec<&Envelope> = open.iter().map(|&n| &chunk[n]).collect_vec();
     let existing = writer.existing(&rows).await?;
     let by_id: HashMap<Uuid, &Existing> = existing.iter().map(|row| (row.id, row)).collect();
     let by_key: HashMap<(&str, &str), &Existing> = existing

@@ -5,9 +5,12 @@ use std::{string::FromUtf8Error, time::Duration};
 use uuid::Uuid;
 
 use super::DbTime;
-use crate::row::{
-    lane::LaneKey,
-    route::{Queue, Route, Variant, lane_of_column},
+use crate::{
+    collect::CollectVec as _,
+    row::{
+        lane::LaneKey,
+        route::{Queue, Route, Variant, lane_of_column},
+    },
 };
 
 /// A row, read column by column in the types that all databases have in common.
@@ -160,5 +163,5 @@ pub(super) fn routes_json(routes: &[Route]) -> String {
         )
     };
     // Strings and numbers always serialize.
-    serde_json::to_string(&Vec::from_iter(routes.iter().map(columns))).unwrap_or_default()
+    serde_json::to_string(&routes.iter().map(columns).collect_vec()).unwrap_or_default()
 }

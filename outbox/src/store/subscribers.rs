@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claims, OrderedClaim, Probe, Watermark, row::Columns};
-use crate::row::{lane::LaneKey, route::Route};
+use crate::{
+    collect::CollectVec as _,
+    row::{lane::LaneKey, route::Route},
+};
 
 /// The fan-out operations, which a relay performs for all subscribers of a topic.
 ///
@@ -69,11 +72,13 @@ impl FanOut {
     /// Picks the messages to fan out from the selected rows, and records them in `found`. The columns are the id, and whether the
     /// message has a dedup key.
     pub(super) fn begins(&mut self, rows: &[impl Columns]) -> Result<Vec<Fresh>, sqlx::Error> {
-        let fresh = rows.iter().map(|row| Ok((row.id(0)?, row.flag(1)?)));
-        let mut fresh: Vec<_> = fresh.collect::<Result<_, sqlx::Error>>()?;
+        let fresh = rows
+            .iter()
+            .map(|row| Ok::<_, sqlx::Error>((row.id(0)?, row.flag(1)?)));
+        let mut fresh = fresh.try_collect_vec()?;
         fresh.retain(|(id, _)| !self.except.contains(id));
         fresh.truncate(usize::try_from(self.limit).unwrap_or(usize::MAX));
-        self.found = fresh.iter().map(|(id, _)| *id).collect();
+        self.found = fresh.iter().map(|(id, _)| *id).collect_vec();
         Ok(fresh)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     Error, Outbox, RelayBuilder,
+    collect::CollectVec as _,
     handler::AnyState,
     relay::status::sources::Shared,
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
@@ -42,7 +43,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         source: impl Source,
         topics: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let topics = topics.into_iter().map(Into::into).collect();
+        let topics = topics.into_iter().map(Into::into).collect_vec();
         self.sources
             .untyped
             .push((Arc::new(AnySource::of(source)), topics));
@@ -188,10 +189,10 @@ impl Plan {
     }
 
     fn accept(&mut self, topic: &str, message: Typed, entries: &[AnyEntry]) -> Result<(), Error> {
-        let entries: Vec<_> = entries
+        let entries = entries
             .iter()
             .filter(|entry| entry.info.topic == topic)
-            .collect();
+            .collect_vec();
         let Some(first) = entries.first().filter(|_| topic != UNROUTED) else {
             return Err(self.error(&format!(
                 "the relay does not serve the topic {topic:?}; add a handler or a forward for it"
@@ -231,7 +232,7 @@ impl Plan {
     pub(in crate::relay) fn start(&self) -> Start {
         let topics = &self.converter.topics;
         Start {
-            topics: topics.keys().copied().collect(),
+            topics: topics.keys().copied().collect_vec(),
             is_ordered: topics.values().any(|accepted| accepted.is_ordered),
             max_backlog: Some(self.converter.options.max_backlog),
             ..Start::default()

@@ -35,6 +35,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     store::{DbTime, Fault},
 };
 
@@ -69,14 +70,14 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
                     let least = served.least_prefetch(config.prefetch());
                     AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
                 })
-                .collect(),
+                .collect_vec(),
         },
         handlings: run
             .setup
             .served
             .iter()
             .map(|_| Workers::new(&run.deliveries))
-            .collect(),
+            .collect_vec(),
         cutoff: None,
         cooldown: Cooldown::of(&run.setup, claim_cooldown(run.setup.routes().len())),
         backlogs: Backlogs::default(),

@@ -2,6 +2,7 @@
 
 use super::Claimer;
 use crate::{
+    collect::CollectVec as _,
     relay::{Mode, fan_out},
     sorted::VecSet,
     store::Withheld,
@@ -49,7 +50,7 @@ impl Claimer<'_> {
         self.paused.update(paused.collect());
         self.paused.withheld = withheld.iter().map(|it| it.route).collect();
         let shared = served(|route| route.has_subscribers).map(|served| served.topic);
-        if !setup.subscribed.shares(shared.collect()) {
+        if !setup.subscribed.shares(shared.collect_vec()) {
             return false;
         }
         if run.mode == Mode::Drain {

@@ -13,6 +13,7 @@ use super::{
     workers::{Job, Workers},
 };
 use crate::{
+    collect::CollectVec as _,
     handler::lease::Lease,
     relay::{Mode, Run, support::spawn_tracked},
     router::{Start, Work},
@@ -70,7 +71,7 @@ pub(crate) fn spawn(
                 start,
                 claimed_at,
             });
-            before.add(rows.collect());
+            before.add(rows.collect_vec());
         }
         // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {

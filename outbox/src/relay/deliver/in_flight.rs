@@ -16,6 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
+    collect::CollectVec as _,
     handler::lease::Lease,
     relay::{
         ordered::lanes::{LaneSlot, LaneStates},
@@ -138,7 +139,7 @@ impl InFlight {
             unordered += usize::from(held.lane.is_none());
             Some(held.attempt)
         });
-        let attempts = attempts.collect();
+        let attempts = attempts.collect_vec();
         self.used.fetch_sub(weight, Ordering::Relaxed);
         self.unordered.fetch_sub(unordered, Ordering::Relaxed);
         drop(leases);
@@ -292,7 +293,7 @@ impl InFlight {
                 lease: held.id,
                 index,
             })
-            .collect()
+            .collect_vec()
     }
 
     /// Returns, for each of these rows, whether its lease is still valid at `now`.
@@ -303,7 +304,7 @@ impl InFlight {
                 .get(id)
                 .is_some_and(|held| held.lease.deadline() > now)
         };
-        ids.map(is_held).collect()
+        ids.map(is_held).collect_vec()
     }
 
     /// Extends a row's lease to `deadline`.

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::{in_flight::Ticket, pace::Pace};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
@@ -189,7 +190,7 @@ impl Settler<'_> {
         };
         match rows == self.queue.len() {
             true => std::mem::replace(&mut self.queue, VecDeque::with_capacity(rows)).into(),
-            false => self.queue.drain(..rows).collect(),
+            false => self.queue.drain(..rows).collect_vec(),
         }
     }
 

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     row::route::{Queue, Route},
     sorted::{VecMap, VecSet},
     store::{FanOut, Uses},
@@ -295,7 +296,7 @@ impl<'r> FanningOut<'r> {
         if routes == self.routes {
             return Ok(());
         }
-        let topics: Vec<_> = routes.iter().map(|route| route.queue.topic).collect();
+        let topics = routes.iter().map(|route| route.queue.topic).collect_vec();
         setup
             .subscribed
             .join_others(&mut self.connection, &topics)
@@ -313,7 +314,7 @@ impl<'r> FanningOut<'r> {
             watermark: self.watermarks.of(route),
             limit: self.limit,
             expired,
-            except: self.refused.iter().map(|(id, _)| *id).collect(),
+            except: self.refused.iter().map(|(id, _)| *id).collect_vec(),
             found: Vec::new(),
         });
         let fanned_out = with_session!(self.connection, "fanning out messages", |session| async {

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         connection::{Connection, with_session},
         ordered::group::gate::FRESH,
@@ -80,7 +81,7 @@ impl Subscribed {
             is_in_enum: entry.info.lineage.is_in_enum,
             was_ordered: entry.info.order == Order::None && entry.info.lineage.has_order(),
         });
-        let mut handlers: Vec<_> = handlers.collect();
+        let mut handlers = handlers.collect_vec();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
         handlers.sort_shared_by_key(|handler| handler.name.is_empty());
         Self {
@@ -132,7 +133,7 @@ impl Subscribed {
         let unnamed = unnamed
             .filter(|route| shared.contains(&route.queue.topic) && !self.named.contains(route))
             .copied();
-        self.named.iter().copied().chain(unnamed).collect()
+        self.named.iter().copied().chain(unnamed).collect_vec()
     }
 
     /// Records the relay's topics and registers all its handlers as subscribers, before the relay claims anything. An unnamed
@@ -159,7 +160,7 @@ impl Subscribed {
             served.has_unnamed_handler |=
                 name.is_empty() || (self.assumes_unnamed && !all_have_names);
         }
-        let topics = Vec::from_iter(topics.into_values());
+        let topics = topics.into_values().collect_vec();
         self.record(connection, &topics).await?;
         self.subscribe(connection).await?;
         if self.has_new_variant(connection).await {
@@ -171,11 +172,11 @@ impl Subscribed {
 
     /// Whether a running relay may serve an ordered enum without one of this relay's variants.
     async fn has_new_variant(&self, connection: &mut Connection) -> bool {
-        let variants = Vec::from_iter(
-            self.handlers
-                .iter()
-                .filter(|handler| handler.is_in_enum && handler.is_ordered),
-        );
+        let variants = self
+            .handlers
+            .iter()
+            .filter(|handler| handler.is_in_enum && handler.is_ordered)
+            .collect_vec();
         if variants.is_empty() {
             return false;
         }
@@ -194,12 +195,16 @@ impl Subscribed {
 
     async fn subscribe(&self, connection: &mut Connection) -> Result<(), Error> {
         if self.has_names() {
-            let wanted = Vec::from_iter(self.handlers.iter().map(Handler::subscription));
+            let wanted = self
+                .handlers
+                .iter()
+                .map(Handler::subscription)
+                .collect_vec();
             return subscribe_all(connection, &wanted).await;
         }
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
-        let shared = Vec::from_iter(listed.iter().map(|listed| &*listed.topic));
+        let shared = listed.iter().map(|listed| &*listed.topic).collect_vec();
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
         let _ = self.join_others(connection, &shared).await;
         Ok(())
@@ -292,7 +297,11 @@ impl Subscribed {
         connection: &mut Connection,
         topics: &[&str],
     ) -> Result<(), Error> {
-        let mut wanted = Vec::from_iter(self.handlers.iter().map(Handler::subscription));
+        let mut wanted = self
+            .handlers
+            .iter()
+            .map(Handler::subscription)
+            .collect_vec();
         wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
         subscribe_all(connection, &wanted).await
     }

@@ -3,6 +3,7 @@
 
 use crate::{
     DatabasePool, Error,
+    collect::CollectVec as _,
     error::Context as _,
     relay::{Setup, connection::with_session},
     sorted::VecSet,
@@ -76,8 +77,8 @@ impl Arrival {
 
 /// Picks the first, the middle and the last of the outboxes other than `own`.
 pub(super) fn siblings(all: &[&Table], own: &Table) -> Vec<Table> {
-    let others = Vec::from_iter(all.iter().filter(|table| **table != own));
+    let others = all.iter().filter(|table| **table != own).collect_vec();
     let picked = VecSet::from_iter([0, others.len() / 2, others.len().saturating_sub(1)]);
     let picked = picked.into_iter().filter_map(|n| others.get(n));
-    picked.map(|table| Table::clone(table)).collect()
+    picked.map(|table| Table::clone(table)).collect_vec()
 }

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     Error, Origin,
+    collect::CollectVec as _,
     row::route::{Queue, Route, Variant},
     sorted::{SortShared as _, VecMap},
     store::Wanted,
@@ -92,7 +93,7 @@ pub(super) fn run(
 
 /// Describes the rows that count as work: those that the relay claims, fans out, or moves into lanes.
 fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
-    let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
+    let mut routes = setup.served.iter().map(|served| served.route).collect_vec();
     for entry in &builder.entries {
         let queue = Queue::published(entry.info.topic);
         let versions = entry
@@ -103,7 +104,11 @@ fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
     }
     routes.sort_shared();
     routes.dedup();
-    let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.queue).collect();
+    let ordered = setup
+        .ordered
+        .iter()
+        .map(|ordered| ordered.queue)
+        .collect_vec();
     Wanted::new(&routes, &ordered)
 }
 

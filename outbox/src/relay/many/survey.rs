@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Error, Origin,
+    collect::CollectVec as _,
     relay::{
         Mode,
         builder::outboxes::{OtherDatabase, Tables},
@@ -132,7 +133,7 @@ impl<'m> Survey<'m> {
             let found = self.list(tables).await?;
             self.follow(found).await;
         }
-        let all: Vec<_> = self.members.keys().cloned().collect();
+        let all = self.members.keys().cloned().collect_vec();
         let (mut with_work, mut result) = (Vec::new(), Ok(()));
         for some in all.chunks(AT_ONCE) {
             result = self.look(some, &mut with_work).await;
@@ -164,7 +165,9 @@ impl<'m> Survey<'m> {
                         with_session!(self.connection, "listing schemas", |session| session
                             .schemas_with(own))?;
                     let schemas = schemas.iter().filter(|schema| schema.starts_with(prefix));
-                    schemas.map(|schema| format!("{schema}.{own}")).collect()
+                    schemas
+                        .map(|schema| format!("{schema}.{own}"))
+                        .collect_vec()
                 }
             });
         }
@@ -173,9 +176,13 @@ impl<'m> Survey<'m> {
             .flatten()
             .find_map(|name| Table::parse(name).err());
         self.misnamed = misnamed.map(|error| error.to_string());
-        let parsed =
-            |names: &Vec<String>| names.iter().flat_map(|name| Table::parse(name)).collect();
-        Ok(names.iter().map(parsed).collect())
+        let parsed = |names: &Vec<String>| {
+            names
+                .iter()
+                .flat_map(|name| Table::parse(name))
+                .collect_vec()
+        };
+        Ok(names.iter().map(parsed).collect_vec())
     }
 
     /// Makes the tables of these entries the ones that are served.
@@ -189,7 +196,7 @@ impl<'m> Survey<'m> {
         for tables in &entries {
             // Outboxes that are new themselves may not have all their subscribers yet.
             let is_settled = |table: &&Table| !self.is_late || self.members.contains_key(*table);
-            let mut settled = Vec::from_iter(tables.iter().filter(is_settled));
+            let mut settled = tables.iter().filter(is_settled).collect_vec();
             settled.sort_shared();
             for table in tables {
                 if !self.members.contains_key(table) {
@@ -216,7 +223,10 @@ impl<'m> Survey<'m> {
         tables: &'t [Table],
         with_work: &mut Vec<&'t Table>,
     ) -> Result<(), Error> {
-        let tables = Vec::from_iter(tables.iter().filter(|table| !self.refused.contains(table)));
+        let tables = tables
+            .iter()
+            .filter(|table| !self.refused.contains(table))
+            .collect_vec();
         // Busy outboxes are queried along with the others, so that the statement's text does not change.
         if tables.iter().all(|table| self.members[table].is_busy()) {
             return Ok(());

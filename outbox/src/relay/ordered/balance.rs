@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, fan_out::Readers, maintain::TopicLane};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{Mode, connection::with_session, scheduler::lane_share::LaneShare},
     row::{fnv::hash_32, lane::LANES},
     sorted::SortShared as _,
@@ -72,13 +73,12 @@ impl LaneHolder<'_> {
     /// Acquires lanes that no relay holds.
     pub(super) async fn acquire(&mut self, topics: &[usize]) -> Result<(), Error> {
         let mut vacant = Vec::new();
-        let offered = Vec::from_iter(
-            topics
-                .iter()
-                .map(|&topic| (topic, self.sort_free_lanes(topic, &mut vacant))),
-        );
+        let offered = topics
+            .iter()
+            .map(|&topic| (topic, self.sort_free_lanes(topic, &mut vacant)))
+            .collect_vec();
         for n in self
-            .take(&Vec::from_iter(vacant.iter().map(|(lane, _)| *lane)))
+            .take(&vacant.iter().map(|(lane, _)| *lane).collect_vec())
             .await?
         {
             let (((topic, lane), why), now) = (vacant[n], Instant::now());
@@ -195,7 +195,7 @@ impl LaneHolder<'_> {
                 .iter()
                 .zip(&relay.reports)
                 .filter(|it| it.1.part == Participation::SteppedBack);
-            let left = Vec::from_iter(left.map(|(route, _)| &route.queue));
+            let left = left.map(|(route, _)| &route.queue).collect_vec();
             for queue in relay.ordered.iter().filter(|queue| !left.contains(queue)) {
                 let (all, earlier) = counts.entry(queue.borrowed()).or_default();
                 *all += 1;
@@ -225,7 +225,10 @@ impl LaneHolder<'_> {
         if topics.iter().any(|topic| self.may_release(*topic)) {
             self.count_relays(COUNT_INTERVAL).await?;
         }
-        let mut topics = Vec::from_iter(topics.iter().map(|&topic| (self.leader(topic), topic)));
+        let mut topics = topics
+            .iter()
+            .map(|&topic| (self.leader(topic), topic))
+            .collect_vec();
         // The leaders choose first.
         topics.sort_shared();
         let mut left = Vec::new();
@@ -277,7 +280,9 @@ impl LaneHolder<'_> {
             .step_back(self.run.setup.ordered[topic].first)
             .has_few_failures();
         let holding = &mut self.topics[topic];
-        let mut held = Vec::from_iter((0..LANES).filter(|lane| holding.lanes[*lane].is_in_order()));
+        let mut held = (0..LANES)
+            .filter(|lane| holding.lanes[*lane].is_in_order())
+            .collect_vec();
         // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
         held.sort_shared_by_key(|lane| {
             (

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::scheduler::capacity::Room,
     row::lane::{LANES, LaneKey},
     sorted::SortShared as _,
@@ -57,14 +58,17 @@ impl LaneHolder<'_> {
         keys: &[LaneKey],
         kind: ClaimKind,
     ) -> Result<bool, Error> {
-        let mut lanes = Vec::from_iter(keys.iter().map(|key| key.lane()));
+        let mut lanes = keys.iter().map(|key| key.lane()).collect_vec();
         lanes.sort_shared();
         lanes.dedup();
         let Some((room, _permit)) = self.room_for(topic, &lanes, kind) else {
             return Ok(false);
         };
         let scans = scans(keys, &lanes, &room);
-        let asked = Vec::from_iter(scans.iter().filter_map(|scan| scan.blocked_key));
+        let asked = scans
+            .iter()
+            .filter_map(|scan| scan.blocked_key)
+            .collect_vec();
         let holding = &mut self.topics[topic];
         holding.last_key = asked.last().copied();
         if kind == ClaimKind::Suspect {

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Mode,
         connection::with_session,
@@ -179,7 +180,7 @@ impl LaneHolder<'_> {
                 lanes: claimed,
                 is_cut,
                 ..
-            }) = self.claim(topic, scans.collect(), &room, kind).await?
+            }) = self.claim(topic, scans.collect_vec(), &room, kind).await?
             else {
                 last.extend(lanes);
                 round = Step::Again;
@@ -247,7 +248,10 @@ impl LaneHolder<'_> {
         room: &Room,
         kind: ClaimKind,
     ) -> Result<Option<Claimed>, Error> {
-        let asked = Vec::from_iter(scans.iter().map(|scan| (scan.number, scan.blocked_key)));
+        let asked = scans
+            .iter()
+            .map(|scan| (scan.number, scan.blocked_key))
+            .collect_vec();
         let (fans_out, sent) = (
             self.topics[topic].readers == Readers::Several,
             Instant::now(),

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, KeptLane},
@@ -34,7 +35,7 @@ impl LaneHolder<'_> {
                 token: holding.restored_with[number].filter(|_| lane.is_in_order()),
             })
         });
-        ours.collect()
+        ours.collect_vec()
     }
 
     /// Renews the hold on the lanes. A lane whose hold has expired is lost.

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::{batches::Gathered, lanes::LaneStates};
 use crate::{
+    collect::CollectVec as _,
     relay::{
         deliver::{in_flight::InFlight, leased::Leased},
         support::locked,
@@ -137,7 +138,7 @@ impl TopicState {
             rows.append(&mut of_lanes[scan.number]);
             first..rows.len()
         });
-        let of_scans = of_scans.collect();
+        let of_scans = of_scans.collect_vec();
         store::InFlightRows {
             rows,
             of_scans,
@@ -200,7 +201,7 @@ impl TopicState {
             .blocked
             .iter()
             .filter(|it| *it.1 != Blocked::ByDeadLetter);
-        pending.map(|(key, _)| *key).collect()
+        pending.map(|(key, _)| *key).collect_vec()
     }
 
     pub(super) fn set_behind_dead_letters(&self, keys: HashSet<LaneKey>) {

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{LaneHolder, keys::Blocked};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{connection::with_session, status::health::Operation},
 };
 
@@ -21,12 +22,14 @@ impl LaneHolder<'_> {
         }
         let (run, began) = (self.run, Instant::now());
         // The result is authoritative only for keys that had no rows in flight before the query.
-        let busy = Vec::from_iter(
-            topics
-                .iter()
-                .map(|it| run.ordered_topics[*it].busy(&run.in_flight)),
-        );
-        let queues = Vec::from_iter(topics.iter().map(|it| run.setup.ordered[*it].queue));
+        let busy = topics
+            .iter()
+            .map(|it| run.ordered_topics[*it].busy(&run.in_flight))
+            .collect_vec();
+        let queues = topics
+            .iter()
+            .map(|it| run.setup.ordered[*it].queue)
+            .collect_vec();
         let listed = with_session!(self.connection, "listing blocked keys", |session| session
             .blocked_keys(&queues))?;
         let mut found = vec![HashMap::new(); topics.len()];

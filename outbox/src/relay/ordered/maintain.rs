@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, LaneId, Restorer},
@@ -23,8 +24,9 @@ pub(super) type TopicLane = (usize, usize);
 impl LaneHolder<'_> {
     /// Maintains the topics whose last turn has succeeded. Returns `None` if each has to do that separately.
     pub(super) async fn maintain_all(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
-        let topics =
-            Vec::from_iter((0..self.topics.len()).filter(|it| !self.backoffs.has_failed(*it)));
+        let topics = (0..self.topics.len())
+            .filter(|it| !self.backoffs.has_failed(*it))
+            .collect_vec();
         if Instant::now() < self.apart_until {
             return Ok(None);
         }
@@ -92,7 +94,7 @@ impl LaneHolder<'_> {
         lanes
             .iter()
             .map(|&(topic, lane)| (ordered[topic].queue, lane))
-            .collect()
+            .collect_vec()
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
@@ -113,10 +115,13 @@ impl LaneHolder<'_> {
             return Ok(step);
         }
         let ids = self.ids(&due);
-        let by = Vec::from_iter(due.iter().map(|&(topic, lane)| Restorer {
-            token: self.topics[topic].token,
-            before: self.topics[topic].restored_with[lane],
-        }));
+        let by = due
+            .iter()
+            .map(|&(topic, lane)| Restorer {
+                token: self.topics[topic].token,
+                before: self.topics[topic].restored_with[lane],
+            })
+            .collect_vec();
         let mut together = Vec::new();
         if due.len() > 1 {
             match with_session!(self.connection, "restoring lanes", |session| session
@@ -177,5 +182,5 @@ fn lanes_of(topics: &[usize], condition: impl Fn(usize, usize) -> bool) -> Vec<T
         .iter()
         .flat_map(|&topic| (0..LANES).map(move |lane| (topic, lane)));
     all.filter(|&(topic, lane)| condition(topic, lane))
-        .collect()
+        .collect_vec()
 }

@@ -57,6 +57,7 @@ use super::{
 };
 use crate::{
     Error,
+    collect::CollectVec as _,
     row::lane::LANES,
     sorted::VecSet,
     store::{DbTime, Fault, Limits},
@@ -97,7 +98,7 @@ pub(in crate::relay) async fn run(
         first_group: 0,
         groups_go_first: false,
         apart_until: Instant::now(),
-        topics: topics.collect(),
+        topics: topics.collect_vec(),
         groups: Vec::new(),
         keys: Workers::new(&run.deliveries),
         renewed_at: Instant::now(),

@@ -3,6 +3,7 @@
 use super::{LaneHolder, RoundKind, fan_out::Readers};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{connection::with_session, setup::served::Part},
     row::lane::LANES,
 };
@@ -12,25 +13,30 @@ impl LaneHolder<'_> {
     /// its own statements.
     pub(super) async fn read_overview(&mut self, is_poll: bool) -> Result<(), Error> {
         let (run, ordered) = (self.run, &self.run.setup.ordered);
-        let topics = Vec::from_iter((0..ordered.len()).filter(|&topic| match is_poll {
-            true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
-            false => {
-                self.topics[topic].overview.is_none()
-                    && !self.topics[topic].is_merged
-                    && self.topics[topic].due.is_empty()
-                    && (0..LANES).any(|lane| self.is_open(topic, lane))
-            }
-        }));
+        let topics = (0..ordered.len())
+            .filter(|&topic| match is_poll {
+                true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
+                false => {
+                    self.topics[topic].overview.is_none()
+                        && !self.topics[topic].is_merged
+                        && self.topics[topic].due.is_empty()
+                        && (0..LANES).any(|lane| self.is_open(topic, lane))
+                }
+            })
+            .collect_vec();
         // A drain must know that nothing is left, and an outcome could change that after the overview.
         if self.round == RoundKind::Unsettled || (!is_poll && topics.len() < 2) {
             return Ok(());
         }
-        let queues = Vec::from_iter(topics.iter().map(|&topic| {
-            let watermarks = self.topics[topic]
-                .watermarks
-                .map(|watermark| watermark.at());
-            (ordered[topic].queue, watermarks)
-        }));
+        let queues = topics
+            .iter()
+            .map(|&topic| {
+                let watermarks = self.topics[topic]
+                    .watermarks
+                    .map(|watermark| watermark.at());
+                (ordered[topic].queue, watermarks)
+            })
+            .collect_vec();
         let overviews = with_session!(self.connection, "looking for due messages", |session| {
             session.lane_overview(run.id, &queues, is_poll)
         });

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step, fan_out::Readers};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
     sorted::SortShared as _,
@@ -116,6 +117,6 @@ impl LaneHolder<'_> {
             }
         };
         let held = (0..LANES).filter(|number| holding.lanes[*number] == Lane::Held);
-        held.map(|number| (number, from[number])).collect()
+        held.map(|number| (number, from[number])).collect_vec()
     }
 }

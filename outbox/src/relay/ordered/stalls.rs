@@ -5,6 +5,7 @@ use std::mem::take;
 use super::{Lane, LaneHolder, fan_out::Readers, fetch::Claimed};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{connection::with_session, status::health::Operation},
     row::lane::{LANES, LaneKey},
     sorted::VecSet,
@@ -49,12 +50,11 @@ impl LaneHolder<'_> {
             empty: [recent, earlier],
             confirmed,
         } = take(&mut holding.stalls);
-        let mut places = Vec::from_iter(
-            confirmed
-                .iter()
-                .chain(recent.intersection(&earlier))
-                .copied(),
-        );
+        let mut places = confirmed
+            .iter()
+            .chain(recent.intersection(&earlier))
+            .copied()
+            .collect_vec();
         holding.stalls.empty[1] = recent;
         let is_claiming = !holding.is_paused && holding.readers == Readers::One;
         // One place of each lane is enough, however many of its keys are blocked.

@@ -8,6 +8,7 @@ use super::{
     LaneHolder, deliver::KeyDelivery, group::places::Proof, keys::InOrder, lanes::GroupLoad,
 };
 use crate::{
+    collect::CollectVec as _,
     handler::lease::Lease,
     lifecycle::Reclaim,
     relay::{Run, deliver::leased::Leased, run::activity::Task, status::counts::add},
@@ -88,7 +89,7 @@ pub(super) fn lease_all(
     };
     let rows = leasing.leases(rows.len()).zip(rows);
     rows.map(|(lease, row)| leasing.row(topic, row, lease, None))
-        .collect()
+        .collect_vec()
 }
 
 impl LaneHolder<'_> {
@@ -108,7 +109,7 @@ impl LaneHolder<'_> {
         self.keys.add(
             first
                 .map(|(key, first)| KeyDelivery { topic, key, first })
-                .collect(),
+                .collect_vec(),
         );
     }
 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step, fan_out::Readers, fetch::ClaimKind, topic::LastTurn};
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::Mode,
     row::lane::LANES,
     sorted::{VecMap, VecSet},
@@ -90,7 +91,7 @@ impl LaneHolder<'_> {
             Members::Lone(_) if !lanes.contains(&true) => return Ok(Outcome::Nothing),
             Members::Lone(topic) => topic,
         };
-        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect();
+        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect_vec();
         self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
         let holding = &self.topics[topic];
         Ok(

@@ -14,6 +14,7 @@ use super::{
     writer::{Failure, Pending, Writer},
 };
 use crate::{
+    collect::CollectVec as _,
     error::Kind,
     meter,
     relay::{
@@ -289,7 +290,7 @@ impl<'r, 't> Reading<'r, 't> {
         let (plan, began) = (self.plan, Instant::now());
         let topics = plan.converter.topics.values();
         let topics = topics.map(|accepted| (accepted.topic, accepted.versions.clone()));
-        let topics: Vec<_> = topics.chain([(UNROUTED, 0..=0)]).collect();
+        let topics = topics.chain([(UNROUTED, 0..=0)]).collect_vec();
         let backlog = with_session!(
             self.writer.connection,
             "counting a source's backlog",

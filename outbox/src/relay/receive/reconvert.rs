@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::writer::Writer;
 use crate::{
     Error,
+    collect::CollectVec as _,
     decode::UNREADABLE,
     relay::{Setup, connection::with_session},
     seal,
@@ -22,7 +23,13 @@ impl Writer<'_> {
     /// Lists the rows that wait for their conversion.
     pub(in crate::relay) async fn redriven(&mut self) -> Result<Vec<Uuid>, Error> {
         let source = &self.converter.options.name;
-        let topics = Vec::from_iter(self.converter.topics.keys().copied().chain([UNROUTED]));
+        let topics = self
+            .converter
+            .topics
+            .keys()
+            .copied()
+            .chain([UNROUTED])
+            .collect_vec();
         with_session!(self.connection, "listing redriven records", |session| {
             session.requested_conversions(source, &topics)
         })

@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use crate::{
-    Error, meter,
+    Error,
+    collect::CollectVec as _,
+    meter,
     relay::connection::{Connection, with_session},
     router::forwards::kept,
     seal,
@@ -78,7 +80,7 @@ impl Pending {
             replaces: None,
         });
         Self {
-            items: items.collect(),
+            items: items.collect_vec(),
             ..Self::default()
         }
     }
@@ -106,7 +108,7 @@ impl<'t> Writer<'t> {
     pub(in crate::relay) async fn register(&mut self) -> Result<(), Error> {
         let (name, topics) = (
             self.name(),
-            Vec::from_iter(self.converter.topics.keys().copied()),
+            self.converter.topics.keys().copied().collect_vec(),
         );
         let source = with_session!(self.connection, "registering a source", |session| async {
             session.register_source(name, &topics).await?;
@@ -142,7 +144,7 @@ impl<'t> Writer<'t> {
                 session.unrouted(name, UNROUTED, since)
             })?;
             for chunk in listed.chunks(UNROUTED_CHUNK) {
-                let ids: Vec<_> = chunk.iter().map(|(_, id)| *id).collect();
+                let ids = chunk.iter().map(|(_, id)| *id).collect_vec();
                 let mut rows =
                     with_session!(self.connection, "reading unrouted records", |session| {
                         session.unrouted_rows(&ids)
@@ -246,10 +248,10 @@ impl<'t> Writer<'t> {
             tokio::task::coop::consume_budget().await;
         }
         let items = &items[..taken];
-        let replaces: Vec<_> = items
+        let replaces = items
             .iter()
             .filter_map(|item| Some(item.replaces.as_ref()?.0))
-            .collect();
+            .collect_vec();
         let is_from_broker = replaces.is_empty();
         let last = items
             .last()
@@ -260,7 +262,7 @@ impl<'t> Writer<'t> {
             holder: self.holder,
             position: last.and_then(|item| item.record.position.as_deref()),
             records: (items.len() - replaces.len()) as u64,
-            rows: converted.iter().map(|one| &one.row).collect(),
+            rows: converted.iter().map(|one| &one.row).collect_vec(),
             unrouted: is_from_broker.then_some(self.examined),
             routing: self.routing,
             replaces,

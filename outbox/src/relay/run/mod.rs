@@ -38,7 +38,7 @@ use super::{
     traffic::tally::Tallies,
     wake::Wake,
 };
-use crate::{Error, store::Settlement};
+use crate::{Error, collect::CollectVec as _, store::Settlement};
 
 /// One run of a relay, from its start to its last settle.
 pub(super) struct Run {
@@ -147,7 +147,7 @@ impl Run {
             mode,
             in_flight: InFlight::new(setup.config.prefetch()),
             slots,
-            budgets: budgets.collect(),
+            budgets: budgets.collect_vec(),
             activity: Activity::default(),
             outcomes,
             scheduler: Scheduler::new(setup, mode),
@@ -161,7 +161,7 @@ impl Run {
                 .ordered
                 .iter()
                 .map(|_| TopicState::default())
-                .collect(),
+                .collect_vec(),
             gate: ordered::group::gate::Gate::default(),
             counters,
             tallies: Tallies::of(&setup.served),

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Run, Setup,
         connection::{Connection, until_stopped, with_session},
@@ -93,7 +94,7 @@ impl Peers {
             Workload { routes, step_back }
         });
         Self {
-            workloads: workloads.collect(),
+            workloads: workloads.collect_vec(),
             of_routes,
             view: Mutex::default(),
             turns: Mutex::default(),
@@ -168,7 +169,10 @@ impl Run {
         announced: &mut Vec<Participation>,
     ) -> Result<(), Error> {
         let (peers, is_listening) = (&self.peers, self.peers.is_listening.load(Relaxed));
-        let parts = Vec::from_iter(locked(&peers.reported).iter().map(|report| report.part));
+        let parts = locked(&peers.reported)
+            .iter()
+            .map(|report| report.part)
+            .collect_vec();
         let has_news = self.is_notified() && parts != *announced;
         let max_age = if peers.is_outdated.swap(false, Relaxed) || has_news {
             Duration::ZERO
@@ -333,7 +337,7 @@ impl Run {
                         succeeded_at: report.succeeded_ms_ago.and_then(time),
                     })
                 });
-            locked(step_back).set_peers(peers.collect());
+            locked(step_back).set_peers(peers.collect_vec());
         }
         let place = |route: usize| {
             let others = entries(route).iter().filter(|it| {
@@ -347,7 +351,7 @@ impl Run {
             }
         };
         if self.peers.is_listening.load(Relaxed) {
-            self.peers.turns().places = (0..self.setup.routes().len()).map(place).collect();
+            self.peers.turns().places = (0..self.setup.routes().len()).map(place).collect_vec();
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::sorted::VecMap;
+use crate::{collect::CollectVec as _, sorted::VecMap};
 
 /// A delay that doubles from 100 ms to 2 s. Half of it is random, so that relays do not all retry at the same moment. Where each
 /// failure is logged, the cap also limits the log rate.
@@ -127,17 +127,16 @@ impl<K: Ord + Copy> Backoffs<K> {
         size: usize,
         now: Instant,
     ) -> Vec<Vec<T>> {
-        let due = Vec::from_iter(
-            items
-                .iter()
-                .copied()
-                .filter(|item| self.is_due(key(*item), now)),
-        );
+        let due = items
+            .iter()
+            .copied()
+            .filter(|item| self.is_due(key(*item), now))
+            .collect_vec();
         let runs =
             due.chunk_by(|one, next| !self.has_failed(key(*one)) && !self.has_failed(key(*next)));
         runs.flat_map(|run| run.chunks(size))
             .map(<[T]>::to_vec)
-            .collect()
+            .collect_vec()
     }
 }
 

@@ -4,7 +4,7 @@
 //! few rows from each.
 
 use super::capacity::{CLAIM_BATCH, Room};
-use crate::row::lane::LANES;
+use crate::{collect::CollectVec as _, row::lane::LANES};
 
 /// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
 const TURN: usize = CLAIM_BATCH / 4;
@@ -32,7 +32,7 @@ impl LaneBacklogs {
             return;
         };
         let first = lanes.partition_point(|lane| *lane < self.next);
-        let mut turns = Vec::from_iter((first..lanes.len()).chain(0..first));
+        let mut turns = (first..lanes.len()).chain(0..first).collect_vec();
         turns.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
         let all = unused + turns.iter().map(|n| limits[*n]).sum::<usize>();
         let mut left = all;

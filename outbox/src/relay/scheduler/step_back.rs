@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
+    collect::CollectVec as _,
     row::lane::{LANES, LaneKey},
     store::{ALIVE, DbTime, FailingMessages, Participation, RouteReport, traffic::millis},
 };
@@ -192,7 +193,7 @@ impl StepBack {
         self.series
             .take_if(|it| it.trial.is_none() && it.last.elapsed() >= FORGET_AFTER);
         let successes = self.promising_peers().filter_map(|peer| peer.succeeded_at);
-        let recent = Vec::from_iter(successes.filter(|at| at.elapsed() < ALIVE));
+        let recent = successes.filter(|at| at.elapsed() < ALIVE).collect_vec();
         let Some(series) = &mut self.series else {
             return;
         };

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     DatabasePool, Error, Outbox,
+    collect::CollectVec as _,
     handler::AnyState,
     meter,
     relay::{
@@ -116,9 +117,9 @@ impl AnyBuilder {
         }
         let subscribed = Subscribed::of(&self.entries, &served, self.config.outboxes.is_some());
         let unnamed = served.iter().filter(|served| !served.has_name());
-        let unnamed: Vec<_> = unnamed.map(Served::without_name).collect();
+        let unnamed = unnamed.map(Served::without_name).collect_vec();
         served.extend(unnamed);
-        let routes = served.iter().map(|served| served.route).collect();
+        let routes = served.iter().map(|served| served.route).collect_vec();
         let mut ordered = Vec::new();
         for entry in in_order {
             ordered.push((entry, served.len()));

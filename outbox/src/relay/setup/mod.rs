@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     Origin, Outbox,
+    collect::CollectVec as _,
     handler::{AnyState, PoolDemand},
     row::route::Route,
     store::{Handle, ListenerFactory, Store},
@@ -108,7 +109,7 @@ impl Setup {
     pub(super) fn all_routes(&self) -> Vec<Route> {
         self.active()
             .map(|route| self.served[route].route)
-            .collect()
+            .collect_vec()
     }
 
     /// The indexes in `served` of [`all_routes`](Self::all_routes).

@@ -12,6 +12,7 @@ use std::{
 
 use crate::{
     Error,
+    collect::CollectVec as _,
     handler::AnyState,
     lifecycle::Retry,
     relay::{
@@ -72,7 +73,10 @@ impl Ordered {
                 subscribers.push(Self::of(entry, queue, Part::Subscriber, *first));
             } else {
                 let versions = *first..=first + newest(&entry.versions());
-                let unnamed: Vec<_> = served[versions].iter().map(Served::without_name).collect();
+                let unnamed = served[versions]
+                    .iter()
+                    .map(Served::without_name)
+                    .collect_vec();
                 let queue = unnamed[0].route.queue;
                 subscribers.push(Self::of(entry, queue, Part::Unnamed, served.len()));
                 served.extend(unnamed);

@@ -11,7 +11,7 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::sorted::VecMap;
+use crate::{collect::CollectVec as _, sorted::VecMap};
 
 /// A handler or sink that keeps failing. See [`Relay::failing`](crate::Relay::failing).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,7 +163,7 @@ impl FailingState {
     pub(in crate::relay) fn failing(&self) -> Vec<Failing> {
         let topics = self.topics();
         let streaks = topics.streaks.values().filter(|streak| streak.goes_on());
-        streaks.map(|streak| streak.told.clone()).collect()
+        streaks.map(|streak| streak.told.clone()).collect_vec()
     }
 
     /// Clears all streaks. Called when the last run ends.

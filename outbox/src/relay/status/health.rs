@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::failing::FailingState;
-use crate::{Unavailable, meter, sorted::VecMap};
+use crate::{Unavailable, collect::CollectVec as _, meter, sorted::VecMap};
 
 /// The health of a relay. See [`Relay::health`](crate::Relay::health).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -247,7 +247,7 @@ impl HealthState {
                 }
                 _ => None,
             });
-        lacks.collect()
+        lacks.collect_vec()
     }
 
     /// The error of an operation that is currently failing.
@@ -279,7 +279,7 @@ impl HealthState {
         if self.runs.load(Ordering::SeqCst) == 0 {
             return Health::Stopped;
         }
-        let troubles: Vec<_> = self.troubles().values().cloned().collect();
+        let troubles = self.troubles().values().cloned().collect_vec();
         if troubles.is_empty() {
             Health::Live
         } else {

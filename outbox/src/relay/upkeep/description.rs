@@ -3,6 +3,7 @@
 use std::{env, fs, sync::LazyLock};
 
 use crate::{
+    collect::CollectVec as _,
     relay::{Setup, status::health::Operation, support::label},
     router::{Callee, Work},
     sorted::VecSet,
@@ -60,6 +61,6 @@ impl Setup {
                 error: error.clone(),
             }));
         }
-        endpoints.into_iter().collect()
+        endpoints.into_iter().collect_vec()
     }
 }

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::unrouted::UnroutedWatch;
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Run,
         connection::{Connection, with_session},
@@ -82,7 +83,12 @@ pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
 }
 
 async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Error> {
-    let mut served = Vec::from_iter(run.setup.served.iter().map(|served| served.topic));
+    let mut served = run
+        .setup
+        .served
+        .iter()
+        .map(|served| served.topic)
+        .collect_vec();
     served.sort_shared();
     served.dedup();
     let dead = with_session!(
@@ -105,7 +111,7 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
         .iter()
         .copied()
         .chain(setup.subscribed.published());
-    let mut queues: Vec<_> = routes.map(|route| route.queue).collect();
+    let mut queues = routes.map(|route| route.queue).collect_vec();
     queues.sort_shared();
     queues.dedup();
     queues.retain(|queue| setup.ordered.iter().all(|ordered| ordered.queue != *queue));

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Run, Setup,
         connection::{Connection, with_session},
@@ -79,11 +80,11 @@ impl Setup {
         connection: &mut Connection,
         min_age: Duration,
     ) -> Result<Vec<Unrouted>, Error> {
-        let own = Vec::from_iter(
-            self.served
-                .iter()
-                .map(|served| (served.route, served.retry.is_ordered)),
-        );
+        let own = self
+            .served
+            .iter()
+            .map(|served| (served.route, served.retry.is_ordered))
+            .collect_vec();
         with_session!(connection, "looking for unrouted messages", |session| {
             session.unrouted_messages(&own, min_age)
         })

@@ -10,6 +10,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, lane_column},
@@ -83,13 +84,16 @@ impl Admin {
         &self,
         letters: Vec<(DeadLetter, Option<KeyQueue>)>,
     ) -> Result<Vec<DeadLetter>, sqlx::Error> {
-        let queues = Vec::from_iter(letters.iter().filter_map(|(_, queue)| queue.clone()));
+        let queues = letters
+            .iter()
+            .filter_map(|(_, queue)| queue.clone())
+            .collect_vec();
         let found = self.first_in_queues(&queues).await?;
         let letters = letters.into_iter().map(|(letter, queue)| DeadLetter {
             waiting_behind: queue.and_then(|queue| Some(found.get(&queue)?.waiting)),
             ..letter
         });
-        Ok(letters.collect())
+        Ok(letters.collect_vec())
     }
 
     /// Returns the first undelivered message that each key has in the other topics of the queue's order group, if it was due by `until`.

@@ -12,6 +12,7 @@ use super::{
     statement::{File, Statement, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, Route},
@@ -80,7 +81,7 @@ impl Admin {
             return self.scan_reasons(filter, u64::from(limit)).await;
         }
         let rows = self.read(filter.of("reasons").bind(limit)).await?;
-        let reasons: Result<Vec<_>, _> = rows.iter().map(DeadReason::read).collect();
+        let reasons: Result<Vec<_>, _> = rows.iter().map(DeadReason::read).try_collect_vec();
         reasons.map(merge)
     }
 
@@ -194,7 +195,7 @@ impl Admin {
     pub(crate) async fn discarded(&self, page: &Page) -> Result<Vec<Discarded>, sqlx::Error> {
         let list = of_topic(SQL.statement("discarded"), page.filter.topic.as_deref());
         let rows = self.read(after(list, page.after).bind(page.limit)).await?;
-        rows.iter().map(Discarded::read).collect()
+        rows.iter().map(Discarded::read).try_collect_vec()
     }
 
     async fn change_one(
@@ -274,7 +275,7 @@ impl Admin {
                     last = cursors.last().copied();
                 }
             }
-            let ids: Vec<_> = cursors.iter().map(|cursor| cursor.id).collect();
+            let ids = cursors.iter().map(|cursor| cursor.id).collect_vec();
             let changed = action.apply(&mut tx, &ids, None).await?;
             tx.note_change(Some(entry), changed).await?;
             Ok(ChunkResult {
@@ -408,7 +409,7 @@ impl Cursor {
                 at: row.time(1)?,
             })
         });
-        cursors.collect()
+        cursors.try_collect_vec()
     }
 
     /// Reads the position of a row of the statement `list`.

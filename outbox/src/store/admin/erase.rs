@@ -10,7 +10,10 @@ use super::{
     one,
     statement::{File, Statement, sql_file},
 };
-use crate::store::{Dialect, Entry, retry::retry, row::Columns as _};
+use crate::{
+    collect::CollectVec as _,
+    store::{Dialect, Entry, retry::retry, row::Columns as _},
+};
 
 const SQL: &File = sql_file!("erase");
 
@@ -112,8 +115,10 @@ impl Admin {
         let rows = self
             .read(by_key("filters", topic, key).bind(in_json(key)))
             .await?;
-        let filters = rows.iter().map(|row| Ok((row.text(0)?, row.rows(1)?)));
-        let mut filters = filters.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        let filters = rows
+            .iter()
+            .map(|row| Ok::<_, sqlx::Error>((row.text(0)?, row.rows(1)?)));
+        let mut filters = filters.try_collect_vec()?;
         filters.retain(|(filter, _)| names(filter, key));
         Ok(filters)
     }

@@ -9,6 +9,7 @@ use super::{
     subscriptions::Subscribed,
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         fnv::hash_64,
         lane::LaneKey,
@@ -58,9 +59,9 @@ impl Executor<'_> {
         if messages.is_empty() {
             return Ok(Some(0));
         }
-        let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
+        let ids = messages.iter().map(|(id, _)| *id).collect_vec();
         let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
-        let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
+        let keyed = keyed.map(|(id, _)| *id).collect_vec();
         if !keyed.is_empty() {
             for name in ["free_dedup_keys", "end_replacing"] {
                 self.change(SQL.statement(name).bind(&*keyed)).await?;
@@ -158,9 +159,11 @@ impl Executor<'_> {
         if self.dialect == Dialect::Postgres {
             let subscribers = rows.iter().map(|row| row.subscriber.to_owned());
             return copy
-                .bind(Value::Ids(rows.iter().map(|row| row.original).collect()))
-                .bind(Value::Ids(rows.iter().map(|row| row.id).collect()))
-                .bind(Value::Texts(subscribers.collect()));
+                .bind(Value::Ids(
+                    rows.iter().map(|row| row.original).collect_vec(),
+                ))
+                .bind(Value::Ids(rows.iter().map(|row| row.id).collect_vec()))
+                .bind(Value::Texts(subscribers.collect_vec()));
         }
         let text = |id: Uuid| match self.dialect {
             Dialect::Mysql => id.simple().to_string(),

@@ -15,6 +15,7 @@ use super::{
     topics,
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, UNNAMED, lane_column},
@@ -98,7 +99,10 @@ impl Executor<'_> {
                 .await?
             {
                 let topic = row.text(0)?;
-                let subscribers = Vec::from_iter(all.iter().filter(|listed| listed.topic == topic));
+                let subscribers = all
+                    .iter()
+                    .filter(|listed| listed.topic == topic)
+                    .collect_vec();
                 let is_only_handler = name.is_empty() && subscribers.is_empty();
                 if is_only_handler || subscribers.iter().any(|listed| listed.name == name) {
                     let own = if name.is_empty() { UNNAMED } else { name };
@@ -151,7 +155,7 @@ impl Executor<'_> {
         let rows = self
             .rows(earlier.bind(&*listed.to_string()).bind(until))
             .await?;
-        rows.iter().map(Earlier::read).collect()
+        rows.iter().map(Earlier::read).try_collect_vec()
     }
 
     /// On MySQL, lists `[version, sealed]` from the lowest to the highest that has rows in any of these places. A row keeps both when

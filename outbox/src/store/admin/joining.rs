@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Executor, settings::UNNAMED_HANDLERS, subscriptions::SQL};
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     sorted::{VecMap, VecSet},
     store::DbTime,
@@ -85,7 +86,7 @@ impl Executor<'_> {
             .map(|(queue, newest)| json!([queue.topic, queue.subscriber, newest.micros()]));
         let rows = Json::from_iter(rows).to_string();
         self.change(SQL.statement("subscribe").bind(&*rows)).await?;
-        Ok(new.into_keys().collect())
+        Ok(new.into_keys().collect_vec())
     }
 
     /// Reads the subscribers of at least these topics.

@@ -10,6 +10,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     store::{Dialect, fault::is_closed, row::Columns},
 };
@@ -38,7 +39,7 @@ impl Admin {
             .await?
             .iter()
             .map(JournalEntry::read)
-            .collect()
+            .try_collect_vec()
     }
 }
 

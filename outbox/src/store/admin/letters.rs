@@ -10,7 +10,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::{row::postponed::POSTPONED, sorted::inserted, store::row::Columns};
+use crate::{
+    collect::CollectVec as _, row::postponed::POSTPONED, sorted::inserted, store::row::Columns,
+};
 
 /// A dead letter: a message that is not retried any further unless you redrive it.
 #[derive(Debug, Clone)]
@@ -145,7 +147,7 @@ impl Failure {
                 is_postponement: postponed.is_some(),
             },
         );
-        failures.collect()
+        failures.collect_vec()
     }
 }
 

@@ -7,6 +7,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     store::{DbTime, row::Columns},
 };
@@ -69,7 +70,7 @@ impl Admin {
 impl Executor<'_> {
     pub(super) async fn outages(self) -> Result<Vec<Unavailable>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
-        rows.iter().map(Unavailable::read).collect()
+        rows.iter().map(Unavailable::read).try_collect_vec()
     }
 
     /// Keeps all relays from calling the handlers of a queue for `left`. Never shortens an existing wait.

@@ -8,6 +8,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{lane::LANES, route::Queue},
     store::{DbTime, row::Columns as _},
 };
@@ -74,6 +75,6 @@ impl Executor<'_> {
                 needs_listing: row.flag(5)?,
             })
         });
-        read.collect()
+        read.try_collect_vec()
     }
 }

@@ -7,6 +7,7 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     store::{Dialect, Entry, fault::is_duplicate, row::Columns, wake::Signals},
 };
@@ -67,7 +68,7 @@ impl Admin {
 impl Executor<'_> {
     pub(super) async fn pauses(self) -> Result<Vec<Paused>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
-        rows.iter().map(Paused::read).collect()
+        rows.iter().map(Paused::read).try_collect_vec()
     }
 
     /// Returns the number of pauses that were ended.

@@ -9,6 +9,7 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Route,
     store::{
         DbTime, Dialect, Entry, Session,
@@ -48,7 +49,7 @@ impl dyn Session + '_ {
         let routes = async {
             if db.dialect != Dialect::Mysql {
                 let rows = db.rows(SQL.statement(name)).await?;
-                return rows.iter().map(|row| row.route(0)).collect();
+                return rows.iter().map(|row| row.route(0)).try_collect_vec();
             }
             let mut routes = Vec::new();
             for route in db.routes(None).await? {
@@ -115,10 +116,7 @@ impl dyn Session + '_ {
         // Usually there are none, and a read takes no lock.
         let db = self.executor(Access::Read).await?;
         let ended = db.only(SQL.statement("forget_next").bind(limit)).await?;
-        let ids: Vec<_> = ended
-            .iter()
-            .map(|row| row.id(0))
-            .collect::<Result<_, _>>()?;
+        let ids = ended.iter().map(|row| row.id(0)).try_collect_vec()?;
         if ids.is_empty() {
             return Ok(0);
         }
@@ -186,7 +184,7 @@ async fn delete(
         return Ok(changed);
     };
     let rows = tx.rows(target.bind(next).bind(limit)).await?;
-    let ids: Vec<_> = rows.iter().map(|row| row.id(0)).collect::<Result<_, _>>()?;
+    let ids = rows.iter().map(|row| row.id(0)).try_collect_vec()?;
     if !ids.is_empty() {
         for name in remember.into_iter().chain([purge]) {
             let statement = SQL.statement(name).bind(&*ids).bind(target.until);

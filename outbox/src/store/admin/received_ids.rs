@@ -14,6 +14,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{digest::digest, fnv::hash_64, route::UNROUTED},
     seal::{self, Sealer},
     sorted::{SortShared as _, VecMap, VecSet},
@@ -271,7 +272,7 @@ impl Executor<'_> {
                 _ => Novelty::New,
             });
         }
-        let all = by_id.into_values().flatten().collect();
+        let all = by_id.into_values().flatten().collect_vec();
         self.write_ids(source, all).await?;
         Ok(novelties)
     }
@@ -285,7 +286,7 @@ impl Executor<'_> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let listed = Value::Texts(ids.iter().map(|id| id.as_ref().to_owned()).collect());
+        let listed = Value::Texts(ids.iter().map(|id| id.as_ref().to_owned()).collect_vec());
         let rows = self
             .rows(SQL.statement("known").bind(source).bind(listed))
             .await?;
@@ -304,18 +305,18 @@ impl Executor<'_> {
             };
             Ok((at, known))
         });
-        known.collect()
+        known.try_collect_vec()
     }
 
     async fn write_ids(&mut self, source: &str, mut rows: Vec<Known>) -> Result<(), sqlx::Error> {
         rows.retain(|row| row.change.is_some());
         // Inserting in the order of the index touches fewer of its pages.
         rows.sort_shared_by(|a, b| a.id.cmp(&b.id));
-        let replaced = Vec::from_iter(
-            rows.iter()
-                .filter(|row| row.change == Some(Change::Replace))
-                .map(|row| row.id.clone()),
-        );
+        let replaced = rows
+            .iter()
+            .filter(|row| row.change == Some(Change::Replace))
+            .map(|row| row.id.clone())
+            .collect_vec();
         if !replaced.is_empty() {
             self.change(
                 SQL.statement("delete")

@@ -17,6 +17,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     decode::{UNREADABLE, is_record},
     row::route::{Route, UNROUTED},
     seal::Sealer,
@@ -96,10 +97,10 @@ impl dyn Session + '_ {
 fn in_order(rows: &[Row]) -> Result<Vec<Uuid>, sqlx::Error> {
     let places = rows
         .iter()
-        .map(|row| Ok((row.time(0)?, row.maybe_id(1)?, row.id(2)?)));
-    let mut places = places.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        .map(|row| Ok::<_, sqlx::Error>((row.time(0)?, row.maybe_id(1)?, row.id(2)?)));
+    let mut places = places.try_collect_vec()?;
     places.sort_shared();
-    Ok(places.into_iter().map(|(.., id)| id).collect())
+    Ok(places.into_iter().map(|(.., id)| id).collect_vec())
 }
 
 impl Executor<'_> {

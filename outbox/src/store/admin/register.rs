@@ -15,6 +15,7 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::{Queue, Route, Variant},
     sorted::VecSet,
     store::{DbTime, Unavailable, migrate::LATEST, row::Columns},
@@ -176,7 +177,7 @@ impl Executor<'_> {
 
     pub(in crate::store) async fn live_relays(self) -> Result<Vec<LiveRelay>, sqlx::Error> {
         let rows = self.only(SQL.statement("relays").bind(ALIVE)).await?;
-        rows.iter().map(LiveRelay::read).collect()
+        rows.iter().map(LiveRelay::read).try_collect_vec()
     }
 
     /// Records that this relay has stopped.
@@ -191,13 +192,13 @@ impl Admin {
     /// Lists the relays that were seen within `alive`, in the order in which they started.
     pub(crate) async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error> {
         let rows = self.read(SQL.statement("relays").bind(alive)).await?;
-        rows.iter().map(LiveRelay::read).collect()
+        rows.iter().map(LiveRelay::read).try_collect_vec()
     }
 
     /// Lists the live relays with their service files, sorted by id.
     pub(crate) async fn running_builds(&self) -> Result<Vec<RunningBuild>, sqlx::Error> {
         let rows = self.read(SQL.statement("builds").bind(ALIVE)).await?;
-        rows.iter().map(RunningBuild::read).collect()
+        rows.iter().map(RunningBuild::read).try_collect_vec()
     }
 }
 
@@ -278,21 +279,21 @@ impl LiveRelay {
         let routes = claims
             .iter()
             .map(|route| (route.queue.to_string(), route.variant.number()));
-        let mut routes: Vec<_> = routes.collect();
+        let mut routes = routes.collect_vec();
         routes.dedup();
         Ok(Self {
             id: row.id(0)?,
             routes,
             started_at: row.time(2)?.into(),
             seen: row.maybe_age(3)?.unwrap_or_default(),
-            unavailable: outages.iter().filter_map(outage_of).collect(),
+            unavailable: outages.iter().filter_map(outage_of).collect_vec(),
             name: row.maybe_text(4)?,
             host: row.maybe_text(6)?,
             build: row.maybe_text(7)?,
             endpoints: serde_json::from_str(&row.text(8)?).unwrap_or_default(),
             activity,
             reports,
-            ordered: ordered.filter_map(queue_of).collect(),
+            ordered: ordered.filter_map(queue_of).collect_vec(),
             claims,
         })
     }
@@ -347,7 +348,7 @@ impl RunningBuild {
             id: row.id(0)?,
             name: row.maybe_text(1)?,
             service_file: row.maybe_text(2)?,
-            routes: VecSet::from_iter(routes).into_iter().collect(),
+            routes: VecSet::from_iter(routes).into_iter().collect_vec(),
         })
     }
 }

@@ -8,6 +8,7 @@ use super::{
     statement::{File, Sql, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, Route, Variant, lane_column},
@@ -61,7 +62,7 @@ impl Admin {
             };
             let values = vec![lane_column(lane).into(), rows.into()];
             let rows = db.over_routes(SQL, "list", Some(topic), values).await?;
-            rows.iter().map(|row| row.route(0)).collect()
+            rows.iter().map(|row| row.route(0)).try_collect_vec()
         }
         .await;
         db.end(routes).await
@@ -123,7 +124,11 @@ impl Executor<'_> {
             route.queue.borrowed() == queue
                 && (route.lane, route.blocked_key) == (lane, blocked_key)
         });
-        Ok(routes.await?.iter().map(|route| route.variant).collect())
+        Ok(routes
+            .await?
+            .iter()
+            .map(|route| route.variant)
+            .collect_vec())
     }
 
     /// On MySQL, lists the routes after `start`, and stops at the first one that is not wanted.

@@ -12,6 +12,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Route,
     sorted::VecMap,
     store::{
@@ -117,7 +118,7 @@ impl Admin {
                 count,
                 ids,
             });
-        Ok(stored.collect())
+        Ok(stored.collect_vec())
     }
 
     pub(crate) async fn scan_payloads(&self) -> Result<PayloadScan<'_>, sqlx::Error> {
@@ -193,7 +194,7 @@ impl PayloadScan<'_> {
                 route: row.route(3)?,
             })
         });
-        rows.collect::<Result<_, _>>().map(Some)
+        rows.try_collect_vec().map(Some)
     }
 
     /// Takes the rows of one chunk from `sizes`. Returns the last id and the number of rows.

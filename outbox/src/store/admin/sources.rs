@@ -14,6 +14,7 @@ use super::{
     statement::{File, Statement, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     sorted::SortShared as _,
     store::{
         DbTime, Dialect, Session,
@@ -129,7 +130,7 @@ impl Admin {
             };
             Ok((row.text(0)?, stats))
         });
-        sources.collect()
+        sources.try_collect_vec()
     }
 }
 
@@ -265,8 +266,10 @@ impl dyn Session + '_ {
             .bind(topic)
             .bind(since);
         let rows = self.executor(Access::Read).await?.only(statement).await?;
-        let listed = rows.iter().map(|row| Ok((row.time(0)?, row.id(1)?)));
-        let mut listed = listed.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        let listed = rows
+            .iter()
+            .map(|row| Ok::<_, sqlx::Error>((row.time(0)?, row.id(1)?)));
+        let mut listed = listed.try_collect_vec()?;
         listed.sort_shared();
         Ok(listed)
     }
@@ -306,7 +309,9 @@ async fn count(
     let count = SQL.statement("count").bind(source);
     if db.dialect != Dialect::Mysql {
         let topics = topics.iter().map(|(topic, _)| (*topic).to_owned());
-        return db.rows(count.bind(Value::Texts(topics.collect()))).await;
+        return db
+            .rows(count.bind(Value::Texts(topics.collect_vec())))
+            .await;
     }
     // MySQL's index also holds delivered rows, and separates the phases only within a route.
     let mut counts = Vec::new();

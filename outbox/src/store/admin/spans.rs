@@ -9,6 +9,7 @@ use super::{
     statement::{File, Statement, Value},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{
         route::{Queue, Route},
         topic::MAX_TOPIC,
@@ -64,7 +65,7 @@ impl Executor<'_> {
         topic: &str,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let spans = self.spans(Some(topic)).await?;
-        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
+        Ok(spans.iter().flat_map(Span::routes).cloned().collect_vec())
     }
 
     /// The routes of exactly this queue.
@@ -119,10 +120,7 @@ impl Executor<'_> {
                 let list = SQL.statement("list_in_span").bind_route(&after);
                 let rows = self.rows(list.bind_route(&before)).await?;
                 ahead = SPAN_ROWS.min(ROUTE_ROWS * (rows.len() as u64 + 1));
-                let routes = rows
-                    .iter()
-                    .map(|row| row.route(0))
-                    .collect::<Result<_, _>>()?;
+                let routes = rows.iter().map(|row| row.route(0)).try_collect_vec()?;
                 spans.push(Span::Between {
                     after,
                     before,

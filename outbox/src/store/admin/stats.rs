@@ -12,6 +12,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Route,
     sorted::VecMap,
     store::{
@@ -122,7 +123,7 @@ impl Executor<'_> {
                 .and_modify(|sum: &mut RouteCount| sum.add(&count))
                 .or_insert(count);
         }
-        Ok(counts.into_values().collect())
+        Ok(counts.into_values().collect_vec())
     }
 }
 
@@ -144,7 +145,7 @@ async fn by_route(
     let rows = db.over_routes(SQL, names[0], topic, values).await?;
     rows.into_iter()
         .map(|row| Ok((row.route(0)?, row, 7)))
-        .collect()
+        .try_collect_vec()
 }
 
 /// Summarizes the rows of one route that will be retried: either those that have failed, or those that their handler has postponed.

@@ -10,6 +10,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     sorted::SortShared as _,
     store::{DbTime, Entry, row::Columns},
@@ -43,7 +44,7 @@ impl Subscribed {
                 since: row.time(2)?,
             })
         });
-        listed.collect()
+        listed.try_collect_vec()
     }
 }
 
@@ -122,7 +123,7 @@ impl Admin {
         }
         let describe = SQL.statement("candidates").bind(ids).bind(to.subscriber);
         let rows = self.read(describe).await?;
-        rows.iter().map(Candidate::read).collect()
+        rows.iter().map(Candidate::read).try_collect_vec()
     }
 
     /// Renews the lanes of a subscriber that an operator's call holds, and returns the number of those that had not expired.

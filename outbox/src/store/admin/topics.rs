@@ -7,6 +7,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     sorted::VecMap,
     store::{Entry, row::Columns as _},
 };
@@ -51,7 +52,7 @@ impl Admin {
     pub(crate) async fn ordered_topics(&self) -> Result<Vec<String>, sqlx::Error> {
         let mut topics = self.topics().await?;
         topics.retain(|_, row| row.is_ordered);
-        Ok(topics.into_keys().collect())
+        Ok(topics.into_keys().collect_vec())
     }
 
     /// Records that a topic is no longer ordered.
@@ -115,12 +116,15 @@ impl Executor<'_> {
 
     /// Locks the rows of these sorted topics until the transaction ends, and creates those that are missing.
     pub(super) async fn lock_topics(&mut self, topics: &[&str]) -> Result<(), sqlx::Error> {
-        let unchanged = Vec::from_iter(topics.iter().map(|&topic| ServedTopic {
-            topic,
-            is_ordered: false,
-            has_unnamed_handler: false,
-            group: None,
-        }));
+        let unchanged = topics
+            .iter()
+            .map(|&topic| ServedTopic {
+                topic,
+                is_ordered: false,
+                has_unnamed_handler: false,
+                group: None,
+            })
+            .collect_vec();
         self.part().record_topics(&unchanged).await
     }
 }

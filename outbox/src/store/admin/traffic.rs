@@ -9,6 +9,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     sorted::VecMap,
     store::{
@@ -189,7 +190,7 @@ impl Admin {
             .await?
             .iter()
             .map(TrafficRow::read)
-            .collect()
+            .try_collect_vec()
     }
 }
 

@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::{Access, Executor, dead_letters::SQL};
 use crate::{
+    collect::CollectVec as _,
     row::{
         route::Queue,
         topic::{self, MAX_TOPIC, Malformed},
@@ -47,13 +48,13 @@ impl dyn Session + '_ {
 async fn find(db: &mut Executor<'_>, served: &[&str]) -> Result<Vec<Uuid>, sqlx::Error> {
     if db.dialect != Dialect::Mysql {
         let rows = db.rows(SQL.statement("undeliverable").bind(CHUNK)).await?;
-        return rows.iter().map(|row| row.id(0)).collect();
+        return rows.iter().map(|row| row.id(0)).try_collect_vec();
     }
     // MySQL's index also holds settled rows, and orders rows by state only within a route.
     let mut ids = Vec::new();
     // A valid topic has no character that would need escaping.
     let valid = served.iter().copied().filter(|it| topic::check(it).is_ok());
-    let valid = Vec::from_iter(valid.take(SKIPPED)).join("', '");
+    let valid = valid.take(SKIPPED).collect_vec().join("', '");
     let mut next = SQL.statement("first_topic").render(&db.outbox, db.dialect);
     while let Some(row) = db.run(next).await?.0.pop() {
         let topic = row.text(0)?;

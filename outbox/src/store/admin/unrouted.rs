@@ -4,6 +4,7 @@ use std::{fmt, time::Duration};
 
 use super::{Access, Executor, pauses::pause_of, stats::RouteCount};
 use crate::{
+    collect::CollectVec as _,
     row::route::{Route, UNROUTED},
     sorted::VecMap,
     store::Session,
@@ -115,5 +116,5 @@ async fn find(
             version,
             messages,
         })
-        .collect())
+        .collect_vec())
 }

@@ -9,6 +9,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
+    collect::CollectVec as _,
     row::route::Queue,
     sorted::SortShared as _,
     store::{
@@ -75,7 +76,7 @@ impl Admin {
             let rows = db
                 .over_routes(SQL, "page", Some(queue.topic), values)
                 .await?;
-            rows.iter().map(WaitingPosition::read).collect()
+            rows.iter().map(WaitingPosition::read).try_collect_vec()
         }
         .await;
         db.end(page).await

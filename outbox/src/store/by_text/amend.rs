@@ -11,7 +11,7 @@ use super::{
     super::{Amended, Amendment, Dialect, On, Prepared, Target},
     due_of, read,
 };
-use crate::{Error, MessageState, row::route::Queue};
+use crate::{Error, MessageState, collect::CollectVec as _, row::route::Queue};
 
 pub(crate) async fn amend(
     outbox: &Prepared,
@@ -66,7 +66,10 @@ struct Locked {
 /// Returns why the rows can't be changed. A message is changed for all subscribers or for none, so if `is_whole` is false because
 /// one of them has already handled its copy, the message counts as running.
 fn refusal(rows: &[Locked], is_whole: bool) -> Option<Amended> {
-    let states = Vec::from_iter(rows.iter().map(|row| MessageState::parse(&row.state)));
+    let states = rows
+        .iter()
+        .map(|row| MessageState::parse(&row.state))
+        .collect_vec();
     let Some(&first) = states.first() else {
         return Some(Amended::Not(None));
     };
@@ -180,7 +183,7 @@ impl Amending<'_, '_> {
             .await?
             .iter()
             .map(|row| read(row))
-            .collect()
+            .try_collect_vec()
     }
 
     async fn ask(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<String>, Error> {

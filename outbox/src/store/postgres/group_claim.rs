@@ -17,6 +17,7 @@ use super::{
     values::{column, interval},
 };
 use crate::{
+    collect::CollectVec as _,
     row::{lane::LANES, route::lane_of_column},
     sorted::SortShared as _,
 };
@@ -105,7 +106,7 @@ impl Connected {
             &self.outbox,
             &self.outbox.postgres().in_order.group.merge,
             claim,
-            cells.collect(),
+            cells.collect_vec(),
         )
         .bind(claim.token)
         .bind(NEVER);
@@ -198,5 +199,5 @@ fn positions(row: &PgRow, column: usize) -> Result<Vec<usize>, sqlx::Error> {
     Ok(subscripts
         .iter()
         .map(|n| n.unsigned_abs() as usize - 1)
-        .collect())
+        .collect_vec())
 }

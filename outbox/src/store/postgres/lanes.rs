@@ -16,9 +16,12 @@ use super::{
     signals,
     values::column,
 };
-use crate::row::{
-    lane::LaneKey,
-    route::{Queue, lane_column},
+use crate::{
+    collect::CollectVec as _,
+    row::{
+        lane::LaneKey,
+        route::{Queue, lane_column},
+    },
 };
 
 statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired);
@@ -73,7 +76,9 @@ impl Lanes for Connected {
         .bind(micros(hold));
         let rows = self.run(query).await?;
         let position = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-        rows.iter().map(|row| row.rows(0).map(position)).collect()
+        rows.iter()
+            .map(|row| row.rows(0).map(position))
+            .try_collect_vec()
     }
 
     async fn release_lanes(
@@ -98,7 +103,11 @@ impl Lanes for Connected {
         let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.restore, lanes)
             .bind(column(by, |by| by.token))
             .bind(column(by, |by| by.before));
-        self.run(query).await?.iter().map(Restored::read).collect()
+        self.run(query)
+            .await?
+            .iter()
+            .map(Restored::read)
+            .try_collect_vec()
     }
 
     async fn blocked_keys(
@@ -111,7 +120,7 @@ impl Lanes for Connected {
         let rows = self.run(query).await?;
         rows.iter()
             .filter_map(|row| BlockedKey::read(row).transpose())
-            .collect()
+            .try_collect_vec()
     }
 
     async fn probe_lanes(
@@ -129,7 +138,7 @@ impl Lanes for Connected {
         let rows = self.run(query).await?;
         let (header, of_lanes) = rows.split_first().ok_or(sqlx::Error::RowNotFound)?;
         let lanes = of_lanes.iter().map(|row| {
-            Ok(FirstInLane {
+            Ok::<_, sqlx::Error>(FirstInLane {
                 written: row.maybe_time(0)?,
                 unwritten: row.maybe_time(1)?,
             })
@@ -141,7 +150,7 @@ impl Lanes for Connected {
             has_subscribers: header.flag(4)?,
             unavailable_until: header.maybe_time(5)?,
             unsorted: unsorted.into_iter().flatten().min(),
-            lanes: lanes.collect::<Result<_, sqlx::Error>>()?,
+            lanes: lanes.try_collect_vec()?,
         })
     }
 

@@ -19,6 +19,7 @@ use super::super::{
     is_connection, is_down, is_replica,
     sql::block,
 };
+use crate::collect::CollectVec as _;
 
 type Connector = connector::Connector<sqlx::Postgres>;
 
@@ -102,7 +103,7 @@ impl Servers {
         let pools = addresses
             .into_iter()
             .map(|address| Connector::new(pool.clone(), address, provider.cloned()));
-        Self::new(pools.collect())
+        Self::new(pools.collect_vec())
     }
 
     /// The same servers with new pools.
@@ -116,7 +117,7 @@ impl Servers {
             .iter()
             .map(|server| server.with_pool(pool.clone(), provider.cloned()));
         Arc::new(Self {
-            pools: pools.collect(),
+            pools: pools.collect_vec(),
             primary: Mutex::new(*self.primary()),
         })
     }
@@ -317,7 +318,7 @@ pub(in crate::store) fn addresses(url: &str) -> Result<Vec<PgConnectOptions>, sq
     hosts
         .split(',')
         .map(|host| format!("{before}{host}{after}").parse())
-        .collect()
+        .try_collect_vec()
 }
 
 #[cfg(test)]

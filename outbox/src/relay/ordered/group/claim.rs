@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::places::Proof;
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         connection::with_session,
         ordered::{
@@ -72,10 +73,9 @@ impl LaneHolder<'_> {
         let topics = &self.claimable(group);
         let (run, lanes) = (
             self.run,
-            Vec::from_iter(
-                (0..LANES)
-                    .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane]),
-            ),
+            (0..LANES)
+                .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
+                .collect_vec(),
         );
         // A topic that has dropped out since the round began needs a turn of its own.
         let has_dropped_out =
@@ -199,7 +199,7 @@ impl LaneHolder<'_> {
             members,
             lanes: lanes
                 .map(|(lane, limit)| (*lane, number_of(*limit)))
-                .collect(),
+                .collect_vec(),
             limit: number_of(room.rows),
             bytes: room.bytes,
             token: Uuid::new_v4(),
@@ -293,8 +293,8 @@ impl LaneHolder<'_> {
                     .all(|n| claim.members[*n].watermarks[lane].is_some())
         });
         let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
-        let with_blocked_keys = Vec::from_iter(states.filter(|it| it.has_blocked_keys()));
-        let mut of_topics = Vec::from_iter(topics.iter().map(|_| Vec::new()));
+        let with_blocked_keys = states.filter(|it| it.has_blocked_keys()).collect_vec();
+        let mut of_topics = topics.iter().map(|_| Vec::new()).collect_vec();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
             let key = LaneKey::of(row.row.key.as_deref());
             let is_proven =

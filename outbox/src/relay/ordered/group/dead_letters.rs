@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         connection::with_session,
         ordered::{LaneHolder, listing::LISTING_TIME_SHARE},
@@ -23,12 +24,15 @@ impl LaneHolder<'_> {
             if began < self.groups[group].next_search_at {
                 continue;
             }
-            let pending = Vec::from_iter(members.iter().map(|it| {
-                (
-                    run.setup.ordered[*it].queue,
-                    run.ordered_topics[*it].pending_keys(),
-                )
-            }));
+            let pending = members
+                .iter()
+                .map(|it| {
+                    (
+                        run.setup.ordered[*it].queue,
+                        run.ordered_topics[*it].pending_keys(),
+                    )
+                })
+                .collect_vec();
             let (mut found, mut failure) = (Vec::new().into_iter(), None);
             if pending.iter().any(|(_, keys)| !keys.is_empty()) {
                 match with_session!(
@@ -63,7 +67,7 @@ async fn search(
     pending: &[(Queue, Vec<LaneKey>)],
 ) -> Result<Vec<HashSet<LaneKey>>, sqlx::Error> {
     let others = session.group_queues(pending[0].0).await?;
-    let mut queues = Vec::from_iter(others.iter().map(Queue::borrowed));
+    let mut queues = others.iter().map(Queue::borrowed).collect_vec();
     queues.push(pending[0].0);
     let mut dead = session.blocked_keys(&queues).await?;
     dead.retain(|it| it.is_dead);
@@ -71,7 +75,10 @@ async fn search(
         return Ok(Vec::new());
     }
     let dead_keys = HashSet::<LaneKey>::from_iter(dead.iter().map(|it| it.key));
-    let mut places = Vec::from_iter(dead.iter().map(|it| (queues[it.queue].owned(), it.key)));
+    let mut places = dead
+        .iter()
+        .map(|it| (queues[it.queue].owned(), it.key))
+        .collect_vec();
     // An operator may have taken a topic out of the group.
     for (queue, keys) in pending.iter().filter(|it| queues.contains(&it.0)) {
         places.extend(
@@ -92,5 +99,5 @@ async fn search(
         };
         keys.iter().copied().filter(waits).collect()
     });
-    Ok(waiting.collect())
+    Ok(waiting.collect_vec())
 }

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use super::places::Places;
 use crate::{
     Error,
+    collect::CollectVec as _,
     relay::{
         Mode, Run,
         connection::{Connection, until_stopped, with_session},
@@ -253,7 +254,7 @@ impl Checker<'_> {
             }
             while let Some(topic) = due.first().map(|question| question.topic) {
                 let of_topic = due.extract_if(.., |question| question.topic == topic);
-                let of_topic = of_topic.take(KEYS).collect();
+                let of_topic = of_topic.take(KEYS).collect_vec();
                 open.extend(self.check(topic, of_topic).await);
             }
             let earliest = open.iter().min_by_key(|question| question.position);
@@ -317,7 +318,10 @@ impl Checker<'_> {
             self.queues.insert(topic, (queues, Instant::now()));
         }
         let queues = &self.queues[&topic].0;
-        let keys = Vec::from_iter(questions.iter().map(|question| &*question.key));
+        let keys = questions
+            .iter()
+            .map(|question| &*question.key)
+            .collect_vec();
         let until = questions.iter().map(|question| question.until).max();
         with_session!(
             self.connection,

@@ -4,14 +4,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::relay::{
-    Mode,
-    ordered::{Lane, LaneHolder, fan_out::Readers, room::Load, topic::Merging},
-    scheduler::{
-        capacity::{LaneDemand, MIN_SHARE, Room},
-        memory::Reservation,
+use crate::{
+    collect::CollectVec as _,
+    relay::{
+        Mode,
+        ordered::{Lane, LaneHolder, fan_out::Readers, room::Load, topic::Merging},
+        scheduler::{
+            capacity::{LaneDemand, MIN_SHARE, Room},
+            memory::Reservation,
+        },
+        setup::served::Served,
     },
-    setup::served::Served,
 };
 
 /// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
@@ -107,7 +110,7 @@ impl<'r> LaneHolder<'r> {
     ) -> (Room, Reservation) {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let (run, is_idle) = (self.run, self.run.in_flight.is_empty());
-        let served = Vec::from_iter(topics.iter().map(|topic| self.served(*topic)));
+        let served = topics.iter().map(|topic| self.served(*topic)).collect_vec();
         let of_handlers = served.iter().map(|it| it.allowance()).min();
         let of_slots = topics
             .iter()
