@@ -17,6 +17,7 @@ use crate::{
             backoff::{Backoffs, random},
             lane_prefetch::LanePrefetch,
             lane_share::LaneShare,
+            merge_depth::MergeDepth,
         },
     },
     row::lane::{LANES, LaneKey},
@@ -47,8 +48,7 @@ pub(super) struct Topic {
     /// The group's claim covers the topic's lanes in this round, so its own turn claims only from blocked keys.
     pub(super) is_merged: bool,
     pub(super) merging: Merging,
-    /// How many rows the group's claim reads from each of its lanes.
-    pub(super) depth: usize,
+    pub(super) depth: MergeDepth,
     /// The lanes in which the last probe found rows that have been updated since they were published.
     pub(super) written: [bool; LANES],
     pub(super) watermarks: [LaneWatermark; LANES],
@@ -132,7 +132,7 @@ impl Topic {
             last_turn: LastTurn::Unknown,
             is_merged: false,
             merging: Merging::Possible,
-            depth: 0,
+            depth: MergeDepth::default(),
             share: LaneShare::of(0, 1, 0),
             full_scan_at: Instant::now(),
             next_listing_at: Instant::now(),

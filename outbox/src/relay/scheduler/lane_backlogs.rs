@@ -7,7 +7,7 @@ use super::capacity::{CLAIM_BATCH, Room};
 use crate::{collect::CollectVec as _, row::lane::LANES};
 
 /// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
-const TURN: usize = CLAIM_BATCH / 4;
+const TURN: usize = CLAIM_BATCH / 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct LaneBacklogs {

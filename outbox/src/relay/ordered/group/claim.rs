@@ -34,9 +34,6 @@ const LONG_SUSPENSION: Duration = Duration::from_secs(60);
 /// After a claim that needed a merge, the cheaper statement is skipped for this long.
 const MERGING_FOR: Duration = Duration::from_millis(200);
 
-/// Lower limit on [`GroupMember::depth`].
-const LEAST_DEPTH: usize = 8;
-
 impl LaneHolder<'_> {
     /// Claims from each group, before or after the topics' own turns.
     pub(in crate::relay::ordered) async fn claim_groups(&mut self) -> Result<Step, Error> {
@@ -166,6 +163,7 @@ impl LaneHolder<'_> {
     ) -> GroupClaim {
         let (run, mut members, mut positions) =
             (self.run, Vec::new(), vec![None; self.topics.len()]);
+        let highest_limit = *room.per_lane.iter().max().unwrap_or(&0);
         for &topic in topics {
             self.topics[topic].rewind_after(self.poll);
             let (holding, ordered) = (&self.topics[topic], &run.setup.ordered[topic]);
@@ -176,7 +174,7 @@ impl LaneHolder<'_> {
                 versions: versions[0].route.variant.version
                     ..=versions[versions.len() - 1].route.variant.version,
                 held_by: holding.token,
-                depth: number_of(holding.depth.max(LEAST_DEPTH)),
+                depth: number_of(holding.depth.for_limit(highest_limit)),
                 watermarks: array::from_fn(|lane| {
                     self.is_open(topic, lane)
                         .then(|| holding.watermarks[lane].at().unwrap_or_default())
@@ -242,11 +240,14 @@ impl LaneHolder<'_> {
     /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it in its own turn.
     fn update_topics(&mut self, topics: &[usize], claim: &GroupClaim, found: &GroupRows) -> bool {
         let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
+        let mut totals = [0; LANES];
         for (n, it) in &found.rows {
             let lane = LaneKey::of(it.row.key.as_deref()).lane();
             counts[*n][lane] += 1;
+            totals[lane] += 1;
             last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
         }
+        let most = |of_lanes: &[usize]| *of_lanes.iter().max().unwrap_or(&0);
         let mut needs_turn = !found.unreadable.is_empty();
         for (n, &topic) in topics.iter().enumerate() {
             self.served(topic).limiter.demand.end_wait();
@@ -262,8 +263,7 @@ impl LaneHolder<'_> {
                 needs_turn |= holding.is_merged;
                 continue;
             }
-            // Enough for the topic's part of the next claim, and more if it has just ended a lane.
-            holding.depth = (counts[n].iter().max().unwrap_or(&0) * 2).max(holding.depth * 3 / 4);
+            holding.depth.claimed(most(&counts[n]), most(&totals));
             for (lane, watermark) in holding.watermarks.iter_mut().enumerate() {
                 let is_scanned = counts[n][lane] > 0
                     || (found.is_whole[lane] && claim.members[n].watermarks[lane].is_some());

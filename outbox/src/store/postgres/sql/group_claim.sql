@@ -110,15 +110,17 @@ WITH listed AS MATERIALIZED (
         ORDER BY first.available_at, first.seq, first.id
         LIMIT place.most) AS merged
 ), horizon AS MATERIALIZED (
-    SELECT lane, min(deepest) AS rank, sum(found) = min(most) OR max(last) > $13::bigint AS is_full
-    FROM (SELECT lane, most, n, count(*) AS found, max(rank) AS last, (array_agg(rank ORDER BY rank))[$4[n]] AS deepest
-        FROM seen GROUP BY lane, most, n) AS cells
+    SELECT lane, sum(found) = min(most) OR max(last) > $13::bigint AS is_full, min(CASE WHEN found = $4[n] THEN last
+        WHEN found > $4[n] THEN (SELECT rank FROM seen WHERE seen.cell = cells.cell ORDER BY rank OFFSET $4[cells.n] - 1 LIMIT 1) END) AS rank
+    FROM (SELECT cell, min(lane) AS lane, min(most) AS most, min(n) AS n, count(*) AS found, max(rank) AS last
+        FROM seen GROUP BY cell) AS cells
     GROUP BY lane
 ), sized AS MATERIALIZED (
     SELECT seen.n, seen.cell, row.* FROM seen, LATERAL (
         SELECT {{unwritten_columns}}, {{bytes}} AS bytes
         FROM "public"."outbox" AS o WHERE o.ctid = seen.address OFFSET 0) AS row
-    WHERE seen.rank <= LEAST($13, (SELECT horizon.rank FROM horizon WHERE horizon.lane = seen.lane))
+    WHERE (seen.rank <= LEAST($13, (SELECT min(rank) FROM horizon))
+            OR seen.rank <= LEAST($13, (SELECT horizon.rank FROM horizon WHERE horizon.lane = seen.lane)))
         AND NOT EXISTS (SELECT FROM seen WHERE is_unknown)
 ), fitting AS MATERIALIZED (
     SELECT * FROM sized LIMIT {{rows_that_fit($14, $13)}}
