@@ -110,3 +110,71 @@ async fn scan(
         _ => Scanned::All(routes),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    /// A table lock stands in for a slow scan. A relay would wait for that lock in an earlier statement, so this test has none.
+    mod mariadb {
+        use std::time::Duration;
+
+        use sqlx::{AssertSqlSafe, Executor as _, MySqlPool};
+
+        use super::super::*;
+
+        #[tokio::test]
+        async fn all_keys_are_found_after_a_timeout() -> Result<(), Box<dyn std::error::Error>> {
+            let url =
+                std::env::var("OUTBOX_TEST_MARIADB").expect("run this test with scripts/test");
+            let (server, name) = (
+                MySqlPool::connect(&url).await?,
+                format!("t{}", uuid::Uuid::new_v4().simple()),
+            );
+            server
+                .execute(AssertSqlSafe(format!("CREATE DATABASE {name}")))
+                .await?;
+            let pool = MySqlPool::connect_with((*server.connect_options()).clone().database(&name))
+                .await?;
+            let outbox = crate::Outbox::default();
+            outbox.migrate(&pool).await?;
+            let (mut locker, mut reader) = (pool.acquire().await?, pool.acquire().await?);
+            locker.execute(
+                "INSERT INTO outbox (topic, payload, lane, blocked_key) \
+                 WITH RECURSIVE numbers (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < 199) \
+                 SELECT IF(b.n < 2, CONCAT('t', a.n * 2 + b.n), 't0'), '{}', 1, IF(b.n < 2, 16, b.n % 10 * 16) \
+                 FROM numbers AS a, numbers AS b").await?;
+            let topics = Vec::from_iter((0..300).map(|n| format!("t{n}")));
+            let queues = Vec::from_iter(topics.iter().map(|topic| Queue {
+                topic: &**topic,
+                subscriber: "",
+            }));
+            // This also prepares the statement, which would otherwise wait for the lock without a time limit.
+            let expected = key_routes(outbox.prepared(), &mut reader, &queues).await?;
+            // The first topic has nine keys, and each of the others has one.
+            assert_eq!(expected.len(), 9 + 299);
+
+            locker.execute("LOCK TABLES outbox WRITE").await?;
+            let unlock = async {
+                const SCANS: &str = "SELECT 1 FROM information_schema.processlist WHERE db = ? AND id <> CONNECTION_ID() AND info LIKE '%AS few%'";
+                while sqlx::query(SCANS)
+                    .bind(&name)
+                    .fetch_optional(&server)
+                    .await?
+                    .is_none()
+                {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                locker.execute("UNLOCK TABLES").await
+            };
+            let (routes, _) =
+                tokio::try_join!(key_routes(outbox.prepared(), &mut reader, &queues), unlock)?;
+            assert_eq!(
+                HashSet::<_>::from_iter(routes),
+                HashSet::from_iter(expected)
+            );
+            server
+                .execute(AssertSqlSafe(format!("DROP DATABASE {name}")))
+                .await?;
+            Ok(())
+        }
+    }
+}

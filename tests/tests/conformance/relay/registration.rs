@@ -42,7 +42,7 @@ async fn thousands_of_subscribers_are_registered_with_few_statements(db: Db) {
 
 /// Each topic has keys that dead letters block, and rows that were left claimed.
 async fn a_start_after_a_crash_sends_few_statements(db: Db) {
-    const TOPICS: usize = 250;
+    const TOPICS: usize = 300;
     let refusing = Recorder::new(|_| async { Err(HandlerError::dead_letter("refused")) });
     let tasks = (0..8).map(|number| OrderedTask {
         name: (number / 2).to_string(),
@@ -86,12 +86,12 @@ async fn a_start_after_a_crash_sends_few_statements(db: Db) {
     eventually(LONG, async || relay.counts().delivered, |rows| *rows == 1).await;
     relay.shutdown().await.expect("stops");
     let requests = proxy.requests() - before;
-    assert!(requests < TOPICS, "{requests} requests");
+    assert!(requests < 250, "{requests} requests");
 }
 
-/// On MySQL, the queues have more rows than one scan reads.
+/// On MySQL, the queues have more rows than one scan reads, and each is too long to be read whole.
 async fn a_start_beside_long_queues_of_blocked_keys_sends_few_statements(db: Db) {
-    const KEYS: usize = 400;
+    const KEYS: usize = 40;
     let refusing = Recorder::new(|_| async { Err(HandlerError::dead_letter("refused")) });
     let tasks = |keys: usize, number| {
         Vec::from_iter((0..keys).map(|key| OrderedTask {
@@ -101,26 +101,35 @@ async fn a_start_beside_long_queues_of_blocked_keys_sends_few_statements(db: Db)
     };
     db.publish_all(&tasks(KEYS, 0)).await;
     relay!(db, MIXED, refusing).drain().await.expect("drains");
+    let start = async || {
+        // Only the last key is not blocked.
+        db.publish_all(&tasks(KEYS + 1, 1)[KEYS - 2..]).await;
+        let ((proxied, proxy), recorder) = (db.behind_a_proxy().await, Recorder::succeeding());
+        let relay = relay!(proxied, MIXED, recorder; poll_interval(HARDLY_EVER));
+        let before = proxy.requests();
+        let relay = relay.spawn();
+        eventually(LONG, async || relay.counts().delivered, |rows| *rows > 0).await;
+        let requests = proxy.requests() - before;
+        eventually(LONG, || db.count("blocked_key = 0"), |rows| *rows == 0).await;
+        assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
+        requests
+    };
+    let short = start().await;
     let (columns, copies) = (
         r#"topic, "key", payload, lane, blocked_key"#,
-        db.numbers(80),
+        db.numbers(2_001),
     );
     db.execute(&format!(
-        "INSERT INTO outbox ({columns}) SELECT {columns} FROM outbox, {copies}"
+        "INSERT INTO outbox ({columns}) SELECT {columns} FROM outbox, {copies} WHERE state = 'dead'"
     ))
     .await;
-
-    // Only the last key is not blocked.
-    db.publish_all(&tasks(KEYS + 1, 1)[KEYS - 2..]).await;
-    let ((proxied, proxy), recorder) = (db.behind_a_proxy().await, Recorder::succeeding());
-    let relay = relay!(proxied, MIXED, recorder; poll_interval(HARDLY_EVER));
-    let before = proxy.requests();
-    let relay = relay.spawn();
-    eventually(LONG, async || relay.counts().delivered, |rows| *rows > 0).await;
-    let requests = proxy.requests() - before;
-    eventually(LONG, || db.count("blocked_key = 0"), |rows| *rows == 0).await;
-    assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
-    assert!(requests < KEYS, "{requests} requests");
+    db.execute(db.pick("ANALYZE outbox", "ANALYZE TABLE outbox", "ANALYZE"))
+        .await;
+    let long = start().await;
+    assert!(
+        long < short + KEYS * 3 / 2,
+        "{short} requests with short queues, {long} with long ones"
+    );
 }
 
 /// Galera reports a conflict as a deadlock. The triggers report it for the first six writes of a connection to each table.
