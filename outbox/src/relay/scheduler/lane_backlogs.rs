@@ -3,7 +3,7 @@
 //! A group's claim reads and updates each of its lanes once for every topic. Many rows from a few lanes therefore cost much less than a
 //! few rows from each.
 
-use super::capacity::{CLAIM_BATCH, Room};
+use super::capacity::{CLAIM_BATCH, Room, SPARE};
 use crate::{collect::CollectVec as _, row::lane::LANES};
 
 /// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
@@ -18,7 +18,7 @@ pub(crate) struct LaneBacklogs {
 }
 
 impl LaneBacklogs {
-    /// Gives the room of the lanes with a backlog to those whose turn it is, up to their unused prefetches. If those are small, as with a
+    /// Gives the room to the lanes with a backlog whose turn it is, up to their unused prefetches. If those are small, as with a
     /// slow handler, every lane has a turn in each claim.
     pub(crate) fn take_turns(
         &mut self,
@@ -28,12 +28,20 @@ impl LaneBacklogs {
     ) {
         let limits = &mut room.per_lane;
         // With less room, the claim chooses the earliest rows of all lanes.
-        let Some(unused) = room.rows.checked_sub(limits.iter().sum()) else {
+        let Some(mut unused) = room.rows.checked_sub(limits.iter().sum()) else {
             return;
         };
         let first = lanes.partition_point(|lane| *lane < self.next);
         let mut turns = (first..lanes.len()).chain(0..first).collect_vec();
         turns.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
+        if turns.is_empty() {
+            return;
+        }
+        // A lane that fills this lower limit gets turns too.
+        for n in (0..lanes.len()).filter(|n| !self.has_more[lanes[*n]]) {
+            unused += limits[n].saturating_sub(SPARE);
+            limits[n] = limits[n].min(SPARE);
+        }
         let all = unused + turns.iter().map(|n| limits[*n]).sum::<usize>();
         let mut left = all;
         for n in turns {
@@ -70,14 +78,22 @@ mod tests {
     }
 
     #[test]
-    fn lanes_with_a_backlog_get_equal_turns_and_the_others_keep_their_limits() {
+    fn a_lone_backlog_gets_the_room_of_the_quiet_lanes() {
+        let mut backlogs = LaneBacklogs::default();
+        assert_eq!(limits(&mut backlogs, 960, 2_000), [60; LANES]);
+        backlogs.has_more[3] = true;
+        assert_eq!(limits(&mut backlogs, 960, 2_000)[3], TURN);
+    }
+
+    #[test]
+    fn lanes_with_a_backlog_get_equal_turns_and_the_others_keep_a_few_rows() {
         for (rows, quiet) in [(256, 0), (768, 0), (1_000, 0), (1_000, 10)] {
             let (mut backlogs, mut sums) = (LaneBacklogs::default(), [0; LANES]);
             backlogs.has_more[quiet..].fill(true);
             for _ in 0..3 * LANES {
                 let limits = limits(&mut backlogs, rows, 2_000);
                 assert!(limits.contains(&0));
-                assert_eq!(limits[..quiet], vec![rows / LANES; quiet]);
+                assert_eq!(limits[..quiet], vec![SPARE; quiet]);
                 sums.iter_mut()
                     .zip(limits)
                     .for_each(|(sum, limit)| *sum += limit);

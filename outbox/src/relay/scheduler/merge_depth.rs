@@ -3,7 +3,7 @@
 //! The claim ends a lane as soon as the rows of one topic run out, and any rows that it has read beyond that are wasted.
 
 /// Lower limit on the depth.
-const LEAST: usize = 8;
+const LEAST: usize = 4;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct MergeDepth {
