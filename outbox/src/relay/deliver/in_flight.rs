@@ -10,7 +10,7 @@ use std::{
 
 use slab::Slab;
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, OwnedSemaphorePermit, watch},
     time::Instant,
 };
 use uuid::Uuid;
@@ -77,6 +77,8 @@ struct Held {
     weight: u64,
     is_parked: bool,
     is_isolated: bool,
+    /// Keeps other outboxes from starting an isolated run.
+    isolation_token: Option<OwnedSemaphorePermit>,
     /// Counts the row against its handler's limit.
     slot: Option<HandlerSlot>,
     bytes: Option<HeldBytes>,
@@ -118,6 +120,7 @@ impl InFlight {
             weight,
             is_parked: false,
             is_isolated: false,
+            isolation_token: None,
             slot: Some(slot),
             bytes: Some(bytes),
             lane,
@@ -172,9 +175,11 @@ impl InFlight {
     }
 
     /// Records that the only row that is not parked is having an isolated run.
-    pub(crate) fn mark_isolated(&self) {
+    pub(crate) fn mark_isolated(&self, mut token: Option<OwnedSemaphorePermit>) {
         for (_, held) in &mut locked(&self.leases).0 {
-            held.is_isolated |= !held.is_parked;
+            if !held.is_parked {
+                (held.is_isolated, held.isolation_token) = (true, token.take());
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, Semaphore, mpsc},
     task::JoinHandle,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -86,6 +86,8 @@ pub(super) struct Run {
 pub(super) struct Common {
     pub(super) slots: Arc<Slots>,
     pub(super) budget: Arc<Budget>,
+    /// One outbox at a time may have an isolated run. A crash would otherwise count against the suspects of all of them.
+    pub(super) isolated_runs: Arc<Semaphore>,
     pub(super) counters: Arc<Counters>,
     pub(super) stop: CancellationToken,
 }
@@ -95,6 +97,7 @@ impl Common {
         Self {
             slots: Arc::new(Slots::new(config.concurrency)),
             budget: Budget::new(config.prefetch_bytes),
+            isolated_runs: Arc::new(Semaphore::new(1)),
             counters,
             stop,
         }
@@ -128,6 +131,7 @@ impl Run {
         let Common {
             slots,
             budget,
+            isolated_runs,
             counters,
             stop,
         } = common;
@@ -150,7 +154,7 @@ impl Run {
             budgets: budgets.collect_vec(),
             activity: Activity::default(),
             outcomes,
-            scheduler: Scheduler::new(setup, mode),
+            scheduler: Scheduler::new(setup, mode, isolated_runs),
             delivery_connection: Mutex::new(
                 setup
                     .connection(setup.config.store_timeout)

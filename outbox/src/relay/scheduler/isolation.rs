@@ -15,6 +15,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60 * 60);
 /// How long the next suspect waits for a task to finish its round. The task may be backing off.
 const LONGEST_TURN: Duration = Duration::from_secs(1);
 
+/// How often a suspect checks whether the isolated run of another outbox has ended.
+const OTHER_OUTBOX_POLL: Duration = Duration::from_millis(50);
+
 /// A task that claims rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claimant {
@@ -54,6 +57,8 @@ pub(super) struct Isolation {
     first_rounds: [Instant; 2],
     /// No suspect runs before this time, which lets a fan-out finish too.
     started_up_at: Instant,
+    /// When to check again for the end of another outbox's isolated run.
+    retry_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +89,7 @@ impl Isolation {
             turns_until: now,
             first_rounds: [now; 2],
             started_up_at: now,
+            retry_at: now,
         }
     }
 
@@ -112,6 +118,14 @@ impl Isolation {
         if self.is_paused() && now >= self.pause_at + self.period {
             self.period = (self.period * 2).min(LONGEST_PAUSE);
             self.pause_at = now + self.period;
+        }
+    }
+
+    /// Refuses isolated runs until the next `update`. Claims continue in the meantime, because the other run can take long.
+    pub(super) fn wait_for_other_outbox(&mut self) {
+        if self.phase == Phase::Shared {
+            (self.is_safe_to_crash, self.retry_at) = (false, self.now + OTHER_OUTBOX_POLL);
+            self.pause_at = self.pause_at.max(self.retry_at);
         }
     }
 
@@ -178,6 +192,7 @@ impl Isolation {
         }
         let times = [
             self.turns_until,
+            self.retry_at,
             self.first_run_at(),
             self.pause_at + self.period,
             self.now + self.lease,

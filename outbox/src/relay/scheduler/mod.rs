@@ -25,11 +25,14 @@ pub(super) mod step_back;
 pub(super) mod turns;
 
 use std::{
-    sync::{Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 use self::isolation::Isolation;
 pub(super) use self::isolation::{Claimant, Request};
@@ -39,6 +42,10 @@ use super::{Mode, Run, Setup, support::locked};
 pub(super) struct Scheduler {
     isolation: Mutex<Isolation>,
     changed: Notify,
+    /// Shared with the other outboxes of the relay, if it has any.
+    isolated_runs: Option<Arc<Semaphore>>,
+    /// Its permit, during an exclusive claim.
+    token: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 /// Permission for one claim. Keep it until the claimed rows are in flight.
@@ -49,13 +56,15 @@ pub(super) struct Permit<'r> {
 }
 
 impl Scheduler {
-    pub(super) fn new(setup: &Setup, mode: Mode) -> Self {
+    pub(super) fn new(setup: &Setup, mode: Mode, isolated_runs: Arc<Semaphore>) -> Self {
         let mut isolation = Isolation::new(setup.config.lease, Instant::now());
         let tasks = [!setup.routes.is_empty(), !setup.ordered.is_empty()];
         isolation.begin_with_others(tasks, mode == Mode::Serve);
         Self {
             isolation: Mutex::new(isolation),
             changed: Notify::new(),
+            isolated_runs: setup.one_of_many.is_some().then_some(isolated_runs),
+            token: Mutex::default(),
         }
     }
 
@@ -87,6 +96,9 @@ impl Scheduler {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
+        if self.is_exclusive {
+            *locked(&self.scheduler.token) = None;
+        }
         locked(&self.scheduler.isolation).claim_ended();
         self.scheduler.changed.notify_waiters();
     }
@@ -129,7 +141,22 @@ impl Run {
 
     /// Asks for permission to claim. After a refusal, wait for [`permit_available`](Self::permit_available).
     pub(super) fn permit(&self, task: Claimant, request: Request) -> Option<Permit<'_>> {
-        let is_exclusive = self.isolation().admit(task, request)?;
+        let (mut isolation, mut token) = (self.isolation(), None);
+        if let Some(runs) = self
+            .scheduler
+            .isolated_runs
+            .as_ref()
+            .filter(|_| request != Request::Due)
+        {
+            token = Arc::clone(runs).try_acquire_owned().ok();
+            if token.is_none() {
+                isolation.wait_for_other_outbox();
+            }
+        }
+        let is_exclusive = isolation.admit(task, request)?;
+        if is_exclusive {
+            *locked(&self.scheduler.token) = token;
+        }
         Some(Permit {
             scheduler: &self.scheduler,
             is_exclusive,
@@ -138,7 +165,8 @@ impl Run {
 
     /// Records that an exclusive claim has put a row in flight for its isolated run.
     pub(super) fn isolated_run_started(&self) {
-        self.in_flight.mark_isolated();
+        let token = locked(&self.scheduler.token).take();
+        self.in_flight.mark_isolated(token);
         locked(&self.scheduler.isolation).run_started();
     }
 
@@ -171,6 +199,14 @@ impl Run {
             is_idle,
             is_idle && !self.in_flight.has_isolated(),
         );
+        if self
+            .scheduler
+            .isolated_runs
+            .as_ref()
+            .is_some_and(|runs| runs.available_permits() == 0)
+        {
+            isolation.wait_for_other_outbox();
+        }
         isolation
     }
 }

@@ -36,6 +36,7 @@ on_every_database! {
         a_slow_key_does_not_block_other_keys,
         subscribers_and_retention_work_in_each_outbox,
         killed_relays_lose_nothing,
+        one_outbox_at_a_time_has_an_isolated_run,
     ],
     servers: [schemas_can_be_added_and_removed_while_the_relay_runs, the_first_message_of_a_new_schema_reaches_every_service],
     // These tests connect to other databases by URL, and rely on the server's counters.
@@ -135,6 +136,31 @@ async fn a_flood_and_a_slow_handler_block_no_other_outbox(db: Db) {
             .iter()
             .all(|call| call.delivery.attempt() == 1)
     );
+}
+
+/// Both messages were in flight during the same crashes. If they ran together again, the next crash would dead-letter both.
+async fn one_outbox_at_a_time_has_an_isolated_run(db: Db) {
+    let (names, gate, mut outboxes) = (["a", "b"], Gate::closed(), Vec::new());
+    for table in names {
+        let outbox = migrated(&db, table).await;
+        let id = db.publish_to(&outbox, &Task::named("slow")).await.id;
+        db.execute(&format!("UPDATE {table} SET state = 'processing', attempts = 9, unsettled = 9, leased_until = created_at")).await;
+        outboxes.push((outbox, id));
+    }
+    let recorder = gated(&gate);
+    let relay = relay!(db, TASKS, recorder; outboxes(tables(&names))).spawn();
+    within(LONG, recorder.started(1)).await;
+    let (other, suspect) = &outboxes[recorder.starts(outboxes[0].1)];
+    // The other outbox keeps delivering, for longer than a new run delays its suspects.
+    for _ in 0..3 {
+        tokio::time::sleep(millis(500)).await;
+        assert_eq!(recorder.starts(*suspect), 0);
+        let next = db.publish_to(other, &Task::named("next")).await.id;
+        eventually(LONG, async || recorder.starts(next), |starts| *starts == 1).await;
+    }
+    gate.open();
+    eventually(LONG, async || relay.counts().delivered, |rows| *rows == 5).await;
+    assert_eq!(relay.shutdown().await.expect("stops").dead, 0);
 }
 
 async fn order_is_kept_from_turn_to_turn(db: Db) {
