@@ -22,6 +22,8 @@ const PERIODS: [u64; 4] = [15, 60, 180, 360];
 #[derive(Debug, Clone, Copy)]
 pub(super) struct View {
     minutes: u64,
+    /// The visitor has not chosen a period.
+    is_default: bool,
     as_table: bool,
 }
 
@@ -34,12 +36,28 @@ impl View {
             } else {
                 180
             },
+            is_default: !PERIODS.contains(&minutes),
             as_table: query.number("table") == 1,
         }
     }
 
     pub(super) fn period(self) -> Duration {
         Duration::from_secs(60 * self.minutes)
+    }
+
+    /// Shortens the default period as far as that hides no report. The charts of a new outbox would otherwise be almost empty.
+    fn fitted(mut self, mut traffic: Traffic) -> (Self, Traffic) {
+        let reported = traffic.minutes.iter().skip_while(|it| it.is_none()).count() as u64;
+        let shortest = PERIODS
+            .into_iter()
+            .find(|it| (reported..self.minutes).contains(it));
+        if let Some(minutes) = shortest.filter(|_| self.is_default) {
+            let hidden = traffic.minutes.len().saturating_sub(minutes as usize);
+            traffic.minutes.drain(..hidden);
+            traffic.since += Duration::from_secs(60 * hidden as u64);
+            self.minutes = minutes;
+        }
+        (self, traffic)
     }
 
     fn link(self, visit: &Visit, topic: &str) -> String {
@@ -58,6 +76,7 @@ pub(super) fn section(
     traffic: &Traffic,
     view: View,
 ) -> Markup {
+    let (view, ref traffic) = view.fitted(traffic.clone());
     let other = View {
         as_table: !view.as_table,
         ..view

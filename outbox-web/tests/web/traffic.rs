@@ -99,6 +99,16 @@ async fn a_wrong_password_a_blocked_key_and_a_slow_handler_are_named() {
         shown.contains("Deliveries since"),
         "the history outlives relays and messages: {shown}"
     );
+    // A new outbox gets a short period, unless the visitor chooses one.
+    for (choice, empty_minutes) in [("", 1..15), ("&minutes=180", 165..180)] {
+        let shown = text(&db, &format!("/topic?name=reports.due&table=1{choice}")).await;
+        assert!(
+            empty_minutes
+                .into_iter()
+                .any(|n| shown.contains(&format!("reported for {n} min"))),
+            "{shown}"
+        );
+    }
     db.remove().await;
 }
 
