@@ -77,7 +77,7 @@ struct Held {
     weight: u64,
     is_parked: bool,
     is_isolated: bool,
-    /// Keeps other outboxes from starting an isolated run.
+    /// Keeps other outboxes from starting an isolated run, until the outcome is recorded or parked.
     isolation_token: Option<OwnedSemaphorePermit>,
     /// Counts the row against its handler's limit.
     slot: Option<HandlerSlot>,
@@ -168,7 +168,7 @@ impl InFlight {
             if held.lane.is_some() {
                 self.used
                     .fetch_sub(std::mem::take(&mut held.weight), Ordering::Relaxed);
-                held.slot = None;
+                (held.slot, held.isolation_token) = (None, None);
             }
         }
         self.left.notify_waiters();

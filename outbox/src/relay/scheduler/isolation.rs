@@ -57,8 +57,8 @@ pub(super) struct Isolation {
     first_rounds: [Instant; 2],
     /// No suspect runs before this time, which lets a fan-out finish too.
     started_up_at: Instant,
-    /// When to check again for the end of another outbox's isolated run.
-    retry_at: Instant,
+    /// Since when another outbox has had the right to an isolated run.
+    other_outbox_since: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Isolation {
             turns_until: now,
             first_rounds: [now; 2],
             started_up_at: now,
-            retry_at: now,
+            other_outbox_since: None,
         }
     }
 
@@ -121,12 +121,10 @@ impl Isolation {
         }
     }
 
-    /// Refuses isolated runs until the next `update`. Claims continue in the meantime, because the other run can take long.
-    pub(super) fn wait_for_other_outbox(&mut self) {
-        if self.phase == Phase::Shared {
-            (self.is_safe_to_crash, self.retry_at) = (false, self.now + OTHER_OUTBOX_POLL);
-            self.pause_at = self.pause_at.max(self.retry_at);
-        }
+    /// Records whether the relay's one permit for isolated runs is taken.
+    pub(super) fn set_permit_taken(&mut self, is_taken: bool) {
+        let since = self.other_outbox_since.unwrap_or(self.now);
+        self.other_outbox_since = (is_taken && self.phase == Phase::Shared).then_some(since);
     }
 
     /// Returns whether the claim is exclusive, or `None` if it must wait.
@@ -192,7 +190,8 @@ impl Isolation {
         }
         let times = [
             self.turns_until,
-            self.retry_at,
+            self.other_outbox_since
+                .map_or(self.now, |_| self.now + OTHER_OUTBOX_POLL),
             self.first_run_at(),
             self.pause_at + self.period,
             self.now + self.lease,
@@ -208,11 +207,19 @@ impl Isolation {
     fn may_isolate(&self) -> bool {
         let others_go_first = self.now < self.first_run_at()
             || (self.now < self.turns_until && self.any(|waits| waits.was_refused));
-        self.phase == Phase::Shared && self.is_safe_to_crash && self.claims == 0 && !others_go_first
+        self.phase == Phase::Shared
+            && self.is_safe_to_crash
+            && self.claims == 0
+            && !others_go_first
+            && self.other_outbox_since.is_none()
     }
 
     fn is_paused(&self) -> bool {
-        self.now >= self.pause_at && self.any(|waits| waits.has_suspect)
+        // A slow isolated run must not stop the claims of other outboxes.
+        let is_in_vain = self
+            .other_outbox_since
+            .is_some_and(|since| self.now >= since + LONGEST_TURN);
+        !is_in_vain && self.now >= self.pause_at && self.any(|waits| waits.has_suspect)
     }
 
     fn waits(&self, task: Claimant) -> Waits {

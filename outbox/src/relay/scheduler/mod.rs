@@ -149,9 +149,7 @@ impl Run {
             .filter(|_| request != Request::Due)
         {
             token = Arc::clone(runs).try_acquire_owned().ok();
-            if token.is_none() {
-                isolation.wait_for_other_outbox();
-            }
+            isolation.set_permit_taken(token.is_none());
         }
         let is_exclusive = isolation.admit(task, request)?;
         if is_exclusive {
@@ -199,13 +197,8 @@ impl Run {
             is_idle,
             is_idle && !self.in_flight.has_isolated(),
         );
-        if self
-            .scheduler
-            .isolated_runs
-            .as_ref()
-            .is_some_and(|runs| runs.available_permits() == 0)
-        {
-            isolation.wait_for_other_outbox();
+        if let Some(runs) = &self.scheduler.isolated_runs {
+            isolation.set_permit_taken(runs.available_permits() == 0);
         }
         isolation
     }
