@@ -19,7 +19,9 @@ impl MergeDepth {
     }
 
     /// Records the most rows that a claim has returned from any lane: those of this topic, and those of all topics.
-    pub(crate) fn claimed(&mut self, own: usize, all: usize) {
+    pub(crate) fn claimed(&mut self, depth: usize, own: usize, all: usize) {
+        // If the depth has ended a lane, the topic may fill all of that lane. This about doubles the depth.
+        let own = if own >= depth { all.min(3 * own) } else { own };
         if all > 0 {
             self.part = self.part.midpoint(own as f64 / all as f64);
         }
@@ -33,11 +35,14 @@ mod tests {
     #[test]
     fn the_depth_follows_a_burst_and_then_returns_to_the_usual_part() {
         let mut depth = MergeDepth::default();
-        depth.claimed(LEAST, LEAST);
-        depth.claimed(0, 0);
+        depth.claimed(LEAST, LEAST, LEAST);
+        depth.claimed(LEAST, 0, 0);
         assert!(depth.for_limit(500) > 250);
-        (0..10).for_each(|_| depth.claimed(16, 500));
+        (0..10).for_each(|_| depth.claimed(depth.for_limit(500), 16, 500));
         assert!((24..32).contains(&depth.for_limit(500)));
         assert_eq!(depth.for_limit(8), LEAST);
+        // The topic fills one lane, and other topics fill the others.
+        (0..5).for_each(|_| depth.claimed(depth.for_limit(500), depth.for_limit(500), 500));
+        assert!(depth.for_limit(500) > 250);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the routes of blocked keys with at most two statements, unless the server's statistics mislead it.
+//! Finds the routes of blocked keys with at most two statements, unless the second one reaches its time limit.
 
 use std::collections::HashSet;
 

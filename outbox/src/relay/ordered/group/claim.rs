@@ -263,7 +263,11 @@ impl LaneHolder<'_> {
                 needs_turn |= holding.is_merged;
                 continue;
             }
-            holding.depth.claimed(most(&counts[n]), most(&totals));
+            holding.depth.claimed(
+                claim.members[n].depth as usize,
+                most(&counts[n]),
+                most(&totals),
+            );
             for (lane, watermark) in holding.watermarks.iter_mut().enumerate() {
                 let is_scanned = counts[n][lane] > 0
                     || (found.is_whole[lane] && claim.members[n].watermarks[lane].is_some());
