@@ -164,11 +164,11 @@ impl InFlight {
     /// Records that a row's outcome has to wait. An ordered row then frees its capacity, because its lane limits the number of such rows.
     pub(crate) fn park(&self, id: Ticket) {
         if let Some(held) = locked(&self.leases).get(id) {
-            (held.is_parked, held.bytes) = (true, None);
+            (held.is_parked, held.bytes, held.isolation_token) = (true, None, None);
             if held.lane.is_some() {
                 self.used
                     .fetch_sub(std::mem::take(&mut held.weight), Ordering::Relaxed);
-                (held.slot, held.isolation_token) = (None, None);
+                held.slot = None;
             }
         }
         self.left.notify_waiters();
