@@ -45,7 +45,7 @@ impl View {
         Duration::from_secs(60 * self.minutes)
     }
 
-    /// Shortens the default period as far as that hides no report. The charts of a new outbox would otherwise be almost empty.
+    /// Uses the shortest period that covers all reports, by default. The charts of a new outbox would otherwise be almost empty.
     fn fitted(mut self, mut traffic: Traffic) -> (Self, Traffic) {
         let reported = traffic.minutes.iter().skip_while(|it| it.is_none()).count() as u64;
         let shortest = PERIODS

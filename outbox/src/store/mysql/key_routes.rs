@@ -62,7 +62,7 @@ pub(super) fn queue_of<S: AsRef<str>>(route: &Route<S>) -> Queue<&str> {
     }
 }
 
-/// Sends more statements, none of whose costs depends on statistics. Can also return routes without a blocked key.
+/// Sends more statements, but each reads a bounded number of rows. Can also return routes without a blocked key.
 async fn in_parts(
     outbox: &Prepared,
     connection: &mut MySqlConnection,
@@ -113,7 +113,7 @@ async fn scan(
 
 #[cfg(test)]
 mod tests {
-    /// A table lock stands in for a slow scan. A relay would wait for that lock in an earlier statement, so this test has none.
+    /// A table lock makes the scan time out. The test calls the store directly, because the lock would block a relay before that scan.
     mod mariadb {
         use std::time::Duration;
 
