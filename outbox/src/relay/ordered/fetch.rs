@@ -6,8 +6,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    LaneHolder, Step, Topic, fan_out::Readers, lanes::Stop, start::lease_all, topic::LastTurn,
-    unprobed::Members,
+    LaneHolder, Step, Topic,
+    fan_out::Readers,
+    lanes::Stop,
+    start::lease_all,
+    topic::{ClaimedBy, LastTurn},
 };
 use crate::{
     Error,
@@ -20,6 +23,9 @@ use crate::{
     row::lane::{LANES, LaneKey},
     store::{Fault, OrderedClaim, Scan},
 };
+
+/// After a step that claimed this many rows, more have probably arrived.
+const MANY_ROWS: usize = 5;
 
 /// What a claim reads from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,14 +83,19 @@ impl LaneHolder<'_> {
         // A drain may have to wait for a key's trial.
         let has_due_keys =
             blocked_keys.has_any() || (self.run.mode == Mode::Drain && blocked_keys.next.is_some());
-        if !has_due_keys && holding.is_merged {
+        if !has_due_keys && holding.claimed_by != ClaimedBy::OwnTurn {
             return Ok(round.or_at(blocked_keys.next));
         }
-        if !has_due_keys && let Some(lanes) = self.begin_unprobed(topic) {
-            let outcome = self.claim_unprobed(Members::Lone(topic), lanes).await?;
-            return Ok(self.step_after(outcome).or_at(blocked_keys.next));
+        let is_empty = !self.likely_lanes(topic).contains(&true);
+        let holding = &mut self.topics[topic];
+        if !has_due_keys && is_empty && holding.due.is_empty() && holding.backoffs.is_empty() {
+            holding.skip_probe(self.poll);
+            return Ok(round.or_at(blocked_keys.next));
         }
-        let holding = &self.topics[topic];
+        if holding.claimed_by == ClaimedBy::Single {
+            // The lanes and the keys have to take turns at the room.
+            holding.claimed_by = ClaimedBy::OwnTurn;
+        }
         let probes = holding.due.is_empty()
             || holding.overview.is_some()
             || holding.probed_at.elapsed() >= self.poll;
@@ -150,7 +161,9 @@ impl LaneHolder<'_> {
         kind: ClaimKind,
     ) -> Result<Step, Error> {
         let mut due = std::mem::take(&mut self.topics[topic].due);
-        due.retain(|lane| self.is_open(topic, *lane) && !self.topics[topic].is_merged);
+        due.retain(|lane| {
+            self.is_open(topic, *lane) && self.topics[topic].claimed_by != ClaimedBy::Merge
+        });
         let (holding, sent) = (&mut self.topics[topic], Instant::now());
         let batches = holding.backoffs.batches(
             &due,
@@ -221,6 +234,10 @@ impl LaneHolder<'_> {
             self.cool_down_after(sent, is_first);
         }
         Ok(round)
+    }
+
+    pub(super) fn is_trickle(&self) -> bool {
+        self.claimed_in_step < MANY_ROWS
     }
 
     /// Whether the claim collects what has arrived during a cooldown. Empty lanes are then expected.

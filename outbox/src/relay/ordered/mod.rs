@@ -22,7 +22,6 @@ mod room;
 mod stalls;
 mod start;
 mod topic;
-mod unprobed;
 mod watermark;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -36,7 +35,7 @@ use self::{
     fetch::Claimed,
     group::Group,
     keys::TopicState,
-    topic::{Lane, Topic},
+    topic::{ClaimedBy, Lane, Topic},
 };
 use super::{
     Mode, Run,
@@ -284,7 +283,7 @@ impl LaneHolder<'_> {
             || self.polled_at.is_none_or(|at| at + self.poll <= began);
         let maintained = Box::pin(self.prepare(is_poll)).await?;
         let mut round = maintained.unwrap_or(Step::Idle(None));
-        let groups_go_first = self.groups_go_first && !self.groups.is_empty();
+        let groups_go_first = self.groups_go_first;
         if groups_go_first {
             round = round.and(Box::pin(self.claim_groups()).await?);
         }
@@ -327,7 +326,7 @@ impl LaneHolder<'_> {
                 }
             }
         }
-        if !groups_go_first && !self.groups.is_empty() {
+        if !groups_go_first {
             round = round.and(Box::pin(self.claim_groups()).await?);
         }
         if is_poll {
@@ -341,11 +340,11 @@ impl LaneHolder<'_> {
 
     /// Sends the statements that all topics share. Returns the result of [`maintain_all`](Self::maintain_all).
     async fn prepare(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
-        self.topics
-            .iter_mut()
-            .for_each(|holding| (holding.overview, holding.is_merged) = (None, false));
-        if self.polled_at.is_none() && self.groups.is_empty() {
-            self.groups = Group::all(self.run);
+        self.topics.iter_mut().for_each(|holding| {
+            (holding.overview, holding.claimed_by) = (None, ClaimedBy::OwnTurn)
+        });
+        if self.groups.is_empty() {
+            self.groups = Group::all(self.run, &mut self.topics);
         }
         // A drain takes every free lane, and counts each waiting key as unfinished.
         let is_routine = is_poll && self.run.mode == Mode::Serve;
@@ -362,6 +361,9 @@ impl LaneHolder<'_> {
             self.find_dead_predecessors().await?;
         } else if self.run.mode == Mode::Serve {
             self.read_overview(false).await?;
+        }
+        if maintained.is_some() {
+            self.choose_singles();
         }
         Ok(maintained)
     }
@@ -423,7 +425,9 @@ impl LaneHolder<'_> {
             return Ok(restored);
         }
         let step = restored.and(self.claim_due(topic).await?);
-        let is_idle = matches!(step, Step::Idle(_)) && self.run.ordered_topics[topic].is_empty();
+        let is_idle = matches!(step, Step::Idle(_))
+            && self.topics[topic].claimed_by != ClaimedBy::Single
+            && self.run.ordered_topics[topic].is_empty();
         // This claim may have ended a reported stall, and may be the last one of the run.
         let is_degraded = !self.run.setup.health_state.is_well();
         if is_brief

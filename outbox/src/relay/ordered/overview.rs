@@ -1,6 +1,6 @@
 //! Looks at all ordered topics with one statement. Only the topics in which it finds something get statements of their own.
 
-use super::{LaneHolder, RoundKind, fan_out::Readers};
+use super::{LaneHolder, RoundKind, fan_out::Readers, topic::ClaimedBy};
 use crate::{
     Error,
     collect::CollectVec as _,
@@ -18,7 +18,7 @@ impl LaneHolder<'_> {
                 true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
                 false => {
                     self.topics[topic].overview.is_none()
-                        && !self.topics[topic].is_merged
+                        && self.topics[topic].claimed_by != ClaimedBy::Merge
                         && self.topics[topic].due.is_empty()
                         && (0..LANES).any(|lane| self.is_open(topic, lane))
                 }

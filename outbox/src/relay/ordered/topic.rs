@@ -45,8 +45,9 @@ pub(super) struct Topic {
     /// What the overview of the current round found.
     pub(super) overview: Option<LaneOverview>,
     pub(super) last_turn: LastTurn,
-    /// The group's claim covers the topic's lanes in this round, so its own turn claims only from blocked keys.
-    pub(super) is_merged: bool,
+    /// The index of the topic's group.
+    pub(super) group: usize,
+    pub(super) claimed_by: ClaimedBy,
     pub(super) merging: Merging,
     pub(super) depth: MergeDepth,
     /// The lanes in which the last probe found rows that have been updated since they were published.
@@ -83,6 +84,17 @@ pub(super) enum Lane {
     Held,
     /// A surplus lane. It is released when none of its rows are in flight.
     Leaving,
+}
+
+/// Which claim covers a topic's lanes in the current round. Blocked keys are always claimed in the topic's own turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClaimedBy {
+    /// The group's, which merges it with other topics.
+    Merge,
+    /// The group's, which has nothing to merge it with.
+    Single,
+    /// Its own, which follows a probe or continues a backlog.
+    OwnTurn,
 }
 
 /// What a topic's lanes returned in their last turn.
@@ -130,7 +142,8 @@ impl Topic {
             needs_listing: true,
             overview: None,
             last_turn: LastTurn::Unknown,
-            is_merged: false,
+            group: 0,
+            claimed_by: ClaimedBy::OwnTurn,
             merging: Merging::Possible,
             depth: MergeDepth::default(),
             share: LaneShare::of(0, 1, 0),
@@ -166,6 +179,12 @@ impl Topic {
             Restored::Rows(_) => Lane::Taken(Instant::now()),
             Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
         };
+    }
+
+    /// Records that the overview has replaced a probe.
+    pub(super) fn skip_probe(&mut self, poll: Duration) {
+        self.rewind_after(poll);
+        (self.written, self.last_turn) = ([false; LANES], LastTurn::Unknown);
     }
 
     /// Drops the watermarks at this interval, in case the server's clock was set back. Returns whether it did.

@@ -1,38 +1,34 @@
-//! Claims the topics of a group as one, and finds out for which rows that proves the order.
+//! Claims from a group without a probe. The lanes are those that publishers have announced, those in which the overview found rows, or
+//! all lanes while messages keep arriving.
+//!
+//! Such a claim checks pauses, outages and subscribers itself. Anything unusual is left to the topics' own turns.
 
-use std::{array, time::Duration};
+use std::array;
 
 use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::places::Proof;
 use crate::{
     Error,
     collect::CollectVec as _,
-    relay::{
-        connection::with_session,
-        ordered::{
-            LaneHolder, RoundKind, Step,
-            fetch::number_of,
-            lanes::Stop,
-            start::Leasing,
-            topic::Merging,
-            unprobed::{Members, Outcome},
-        },
-        scheduler::{Claimant, Request, capacity::Room},
+    relay::ordered::{
+        Lane, LaneHolder, RoundKind, Step,
+        fetch::ClaimKind,
+        maintain::TopicLane,
+        topic::{ClaimedBy, LastTurn},
     },
-    row::lane::{LANES, LaneKey},
-    store::{Fault, GroupClaim, GroupMember, GroupRows},
+    row::lane::LANES,
+    sorted::VecSet,
 };
 
-/// How long topics claim separately after they may have made a claim fail. Their own claims confine and report the failure.
-const SUSPENSION: Duration = Duration::from_secs(5);
-
-/// The same after a failure that is likely to recur, and that restarts lanes each time.
-const LONG_SUSPENSION: Duration = Duration::from_secs(60);
-
-/// After a claim that needed a merge, the cheaper statement is skipped for this long.
-const MERGING_FOR: Duration = Duration::from_millis(200);
+/// How a group's claim has ended. The greater of two outcomes is that of both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outcome {
+    /// There is nothing to do until rows arrive or room becomes free.
+    Nothing,
+    AllRows,
+    /// Another round has more to do.
+    Unfinished,
+}
 
 impl LaneHolder<'_> {
     /// Claims from each group, before or after the topics' own turns.
@@ -42,275 +38,130 @@ impl LaneHolder<'_> {
             if self.round == RoundKind::OutOfTurn || self.run.stop.is_cancelled() {
                 break;
             }
-            let topics = self.claimable(group);
-            let wanted = self.likely_lanes(&topics);
-            for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(wanted) {
-                *since = since.filter(|_| is_wanted);
-            }
-            step = step.and(
-                match self.claim_unprobed(Members::Group(group), wanted).await? {
-                    Outcome::Nothing => Step::Idle(
-                        topics
-                            .iter()
-                            .filter_map(|it| self.served(*it).refilled())
-                            .min(),
-                    ),
-                    outcome => self.step_after(outcome),
-                },
-            );
+            step = step.and(match self.claim_group(group, None).await? {
+                Outcome::Nothing => {
+                    let topics = self.mergeable(group).into_iter();
+                    Step::Idle(topics.filter_map(|it| self.served(it).refilled()).min())
+                }
+                // After a few rows that were all there is, the relay waits for a notification.
+                Outcome::AllRows
+                    if self.is_trickle()
+                        && !self.cooldown.is_pending()
+                        && self.run.is_notified() =>
+                {
+                    Step::Idle(None)
+                }
+                _ => Step::Again,
+            });
         }
         Ok(step)
     }
 
-    pub(in crate::relay::ordered) async fn claim_group(
+    /// Claims from these lanes only. `full_round_at` is when the last full round expected more work.
+    pub(in crate::relay::ordered) async fn claim_announced(
         &mut self,
-        group: usize,
-        wanted: [bool; LANES],
-    ) -> Result<Outcome, Error> {
-        let topics = &self.claimable(group);
-        let (run, lanes) = (
-            self.run,
-            (0..LANES)
-                .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
-                .collect_vec(),
-        );
-        // A topic that has dropped out since the round began needs a turn of its own.
-        let has_dropped_out =
-            |topic: &usize| self.topics[*topic].is_merged && !topics.contains(topic);
-        let needs_round = self.groups[group].members.iter().any(has_dropped_out);
-        let nothing = if needs_round {
-            Outcome::Unfinished
-        } else {
-            Outcome::Nothing
-        };
-        if topics.is_empty() || lanes.is_empty() {
-            return Ok(nothing);
-        }
-        // Both the order within a topic and the proofs depend on the blocked keys. The next round lists them.
-        if topics.iter().any(|topic| self.topics[*topic].needs_listing) {
-            return Ok(Outcome::Unfinished);
-        }
-        let (room, _reserved) = self.group_room(group, topics, &lanes);
-        let has_room = room.per_lane.iter().any(|limit| *limit > 0);
-        let Some(_permit) = has_room
-            .then(|| run.permit(Claimant::Ordered, Request::Due))
-            .flatten()
-        else {
-            return Ok(nothing);
-        };
-        // Read this before the lanes and their rows, so that any later failure voids the proofs.
-        let since = run.gate.places.now();
-        let (claim, sent) = (self.describe(group, topics, &lanes, &room), Instant::now());
-        let found = match with_session!(self.connection, "claiming messages", |session| session
-            .claim_group(&claim))
-        {
-            Ok(found) => found,
-            Err(error) => {
-                return self
-                    .separate(topics, &lanes, error)
-                    .map(|()| Outcome::Unfinished);
+        lanes: VecSet<TopicLane>,
+        full_round_at: Instant,
+    ) -> Result<Step, Error> {
+        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
+        self.run.before_claims(connection, cutoff).await?;
+        let (mut groups, mut announced) = (VecSet::new(), vec![[false; LANES]; self.topics.len()]);
+        for (topic, lane) in lanes {
+            let holding = &mut self.topics[topic];
+            // The holders of the other lanes have received the same announcement.
+            if holding.lanes[lane] == Lane::Held {
+                groups.insert(holding.group);
+                announced[topic][lane] = true;
+                // Subscribers' copies are written rows.
+                holding.written[lane] |= !self.run.setup.ordered[topic].queue.is_published();
             }
-        };
-        let mut needs_round = self.update_topics(topics, &claim, &found) || needs_round;
-        for &(lane, _) in &claim.lanes {
-            // Other lanes may have left their room to this one, so they need a claim even if this one was empty.
-            let has_more = &mut self.groups[group].backlogs.has_more[lane];
-            needs_round |= *has_more && found.rows.is_empty();
-            *has_more = found.has_more[lane] && !found.rows.is_empty();
         }
-        let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
-        let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
-            || found.has_more.contains(&true)
-            || room.per_lane.contains(&0);
-        if !found.has_taken_all && (claim.expects_few || has_more) {
-            self.groups[group].expects_few_from = Instant::now() + MERGING_FOR;
+        for group in groups {
+            if self.claim_group(group, Some(&announced)).await? != Outcome::AllRows {
+                return Ok(Step::Again);
+            }
         }
-        let rows = found.rows.len();
-        if rows == 0 {
-            return Ok(if needs_round {
-                Outcome::Unfinished
-            } else {
-                Outcome::Nothing
-            });
-        }
-        self.count_claim(rows);
-        (self.first_group, self.groups_go_first) = (group + 1, false);
-        self.claimed_in_step += rows;
-        self.cool_down_after(sent, self.claimed_in_step == rows);
-        if has_more {
-            self.cooldown.left_behind();
-        }
-        let leasing = Leasing {
-            run,
-            filling: room.filling,
-            claimed_at: sent,
-            group: Some(&self.groups[group].load),
-        };
-        self.start_merged(topics, &claim, found, &leasing, since);
-        Ok(if has_more || needs_round {
-            Outcome::Unfinished
-        } else {
-            Outcome::AllRows
+        Ok(match self.cooldown.is_pending() {
+            true => Step::Again,
+            false => Step::until(full_round_at),
         })
     }
 
-    fn describe(
+    /// Claims from the announced lanes of each topic, or else from those that may have rows.
+    async fn claim_group(
         &mut self,
         group: usize,
-        topics: &[usize],
-        lanes: &[usize],
-        room: &Room,
-    ) -> GroupClaim {
-        let (run, mut members, mut positions) =
-            (self.run, Vec::new(), vec![None; self.topics.len()]);
-        let highest_limit = *room.per_lane.iter().max().unwrap_or(&0);
-        for &topic in topics {
-            self.topics[topic].rewind_after(self.poll);
-            let (holding, ordered) = (&self.topics[topic], &run.setup.ordered[topic]);
-            let versions = &run.setup.served[ordered.served()];
-            positions[topic] = Some(members.len());
-            members.push(GroupMember {
-                topic: ordered.queue.topic,
-                versions: versions[0].route.variant.version
-                    ..=versions[versions.len() - 1].route.variant.version,
-                held_by: holding.token,
-                depth: number_of(holding.depth.for_limit(highest_limit)),
-                watermarks: array::from_fn(|lane| {
-                    self.is_open(topic, lane)
-                        .then(|| holding.watermarks[lane].at().unwrap_or_default())
-                }),
-                in_flight: Default::default(),
-            });
-        }
-        run.in_flight.each_ordered(|id, row| {
-            if let Some(n) = row.place.as_ref().and_then(|place| positions[place.topic]) {
-                members[n].in_flight[row.key.lane()].push(id);
-            }
-        });
-        let lanes = lanes
-            .iter()
-            .zip(&room.per_lane)
-            .filter(|(_, limit)| **limit > 0);
-        GroupClaim {
-            relay: run.id,
-            group: self.groups[group].name,
-            members,
-            lanes: lanes
-                .map(|(lane, limit)| (*lane, number_of(*limit)))
-                .collect_vec(),
-            limit: number_of(room.rows),
-            bytes: room.bytes,
-            token: Uuid::new_v4(),
-            lease: run.setup.config.lease,
-            cutoff: self.cutoff,
-            expects_few: self.groups[group].expects_few_from <= Instant::now(),
-        }
-    }
-
-    /// Lets the topics claim separately after a failure.
-    fn separate(&mut self, topics: &[usize], lanes: &[usize], error: Error) -> Result<(), Error> {
-        let fault = self.connection.fault(&error);
-        let may_recur = fault == Fault::Refused || (fault != Fault::Locked && error.is_timeout());
-        let until = Instant::now()
-            + if may_recur {
-                LONG_SUSPENSION
-            } else {
-                SUSPENSION
+        announced: Option<&[[bool; LANES]]>,
+    ) -> Result<Outcome, Error> {
+        let (mut outcome, mut merged, mut singles) = (Outcome::Nothing, [false; LANES], Vec::new());
+        let mergeable = self.mergeable(group);
+        for &topic in &self.groups[group].members {
+            let lanes = announced.map_or_else(|| self.likely_lanes(topic), |all| all[topic]);
+            let (is_merged, is_single) = match self.topics[topic].claimed_by {
+                ClaimedBy::Merge => (true, false),
+                _ if announced.is_some() => (false, true),
+                // The merge also checks whether a topic that it has left out can join it again.
+                claimed_by => (mergeable.contains(&topic), claimed_by == ClaimedBy::Single),
             };
-        for &topic in topics {
-            self.topics[topic].merging = Merging::Suspended(until);
-        }
-        if self.affects_all(&error) {
-            return Err(error);
-        }
-        if fault != Fault::Locked {
-            // The claim may have committed, and returned a row that can't be read.
-            for state in topics.iter().map(|topic| &self.run.ordered_topics[*topic]) {
-                lanes
-                    .iter()
-                    .for_each(|lane| state.lanes.stop(*lane, Stop::Lost));
+            if is_merged {
+                merged = array::from_fn(|lane| merged[lane] || lanes[lane]);
             }
-            if self.shared_failures.allow("failed claims of groups") {
-                tracing::warn!("claiming each topic of an order group separately: {error}");
+            if is_single && lanes.contains(&true) {
+                singles.push((topic, lanes));
             }
         }
-        Ok(())
-    }
-
-    /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it in its own turn.
-    fn update_topics(&mut self, topics: &[usize], claim: &GroupClaim, found: &GroupRows) -> bool {
-        let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
-        let mut totals = [0; LANES];
-        for (n, it) in &found.rows {
-            let lane = LaneKey::of(it.row.key.as_deref()).lane();
-            counts[*n][lane] += 1;
-            totals[lane] += 1;
-            last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
-        }
-        let most = |of_lanes: &[usize]| *of_lanes.iter().max().unwrap_or(&0);
-        let mut needs_turn = !found.unreadable.is_empty();
-        for (n, &topic) in topics.iter().enumerate() {
-            self.served(topic).limiter.demand.end_wait();
-            let holding = &mut self.topics[topic];
-            holding.merging = match found.merged.contains(&n) {
-                _ if found.unreadable.contains(&n) => {
-                    Merging::Suspended(Instant::now() + SUSPENSION)
-                }
-                true => Merging::Possible,
-                false => Merging::LeftOut,
+        if announced.is_some() && merged.contains(&true) {
+            outcome = match Box::pin(self.claim_merged(group, merged)).await? {
+                Outcome::AllRows => Outcome::AllRows,
+                _ => return Ok(Outcome::Unfinished),
             };
-            if holding.merging != Merging::Possible {
-                needs_turn |= holding.is_merged;
-                continue;
+        } else if announced.is_none() && self.groups[group].members.len() > 1 {
+            for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(merged) {
+                *since = since.filter(|_| is_wanted);
             }
-            holding.depth.claimed(
-                claim.members[n].depth as usize,
-                most(&counts[n]),
-                most(&totals),
-            );
-            for (lane, watermark) in holding.watermarks.iter_mut().enumerate() {
-                let is_scanned = counts[n][lane] > 0
-                    || (found.is_whole[lane] && claim.members[n].watermarks[lane].is_some());
-                if let Some((last, snapshot)) = last[lane].filter(|_| is_scanned) {
-                    watermark.claimed(last, snapshot);
-                }
+            outcome = Box::pin(self.claim_merged(group, merged)).await?;
+        }
+        // These come last, because a topic that finds no room continues in its own turn.
+        for (topic, lanes) in singles {
+            outcome = outcome.max(self.claim_single(topic, lanes).await?);
+            // After an empty lane, the probe decides anew which lanes are due.
+            if announced.is_some() && self.topics[topic].last_turn.had_empty_lane() {
+                self.topics[topic].due.clear();
             }
         }
-        needs_turn
+        Ok(outcome)
     }
 
-    /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but a lane's holder knows them.
-    fn start_merged(
-        &self,
-        topics: &[usize],
-        claim: &GroupClaim,
-        found: GroupRows,
-        leasing: &Leasing<'_>,
-        since: u64,
-    ) {
-        let is_proven: [bool; LANES] = array::from_fn(|lane| {
-            found.are_others_empty
-                && found.is_whole[lane]
-                && found
-                    .merged
-                    .iter()
-                    .all(|n| claim.members[*n].watermarks[lane].is_some())
-        });
-        let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
-        let with_blocked_keys = states.filter(|it| it.has_blocked_keys()).collect_vec();
-        let mut of_topics = topics.iter().map(|_| Vec::new()).collect_vec();
-        for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
-            let key = LaneKey::of(row.row.key.as_deref());
-            let is_proven =
-                is_proven[key.lane()] && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
-            let proof = is_proven.then_some(Proof {
-                since,
-                is_split: found.is_split,
-            });
-            of_topics[n].push(leasing.row(topics[n], row, lease, proof));
+    /// Claims from one topic. Its statement needs neither a merge nor a proof, and so takes half the time.
+    async fn claim_single(&mut self, topic: usize, lanes: [bool; LANES]) -> Result<Outcome, Error> {
+        // With many groups or a distant database, their claims can take longer than a hold lasts.
+        self.renew_lanes().await?;
+        if !self.may_skip_probe(topic) {
+            return Ok(Outcome::Unfinished);
         }
-        for (&topic, rows) in topics.iter().zip(of_topics).filter(|it| !it.1.is_empty()) {
-            self.start(topic, rows, false);
+        let (first_topic, claimed) = (self.first_topic, self.claimed_in_step);
+        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect_vec();
+        self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
+        let holding = &mut self.topics[topic];
+        if self.claimed_in_step > claimed {
+            // The topics that wait for room in their own turns keep their order, and go first.
+            (self.first_topic, self.groups_go_first) = (first_topic, false);
+            self.first_group = holding.group + 1;
         }
+        Ok(
+            match holding.due.is_empty() && holding.last_turn == LastTurn::Rows {
+                true => Outcome::AllRows,
+                false => Outcome::Unfinished,
+            },
+        )
+    }
+
+    /// The topic's open lanes that may have rows. Without an overview, those are all of them.
+    pub(in crate::relay::ordered) fn likely_lanes(&self, topic: usize) -> [bool; LANES] {
+        let overview = self.topics[topic].overview;
+        array::from_fn(|lane| {
+            overview.is_none_or(|it| it.needs_probe || it.unwritten.contains(lane))
+                && self.is_open(topic, lane)
+        })
     }
 }

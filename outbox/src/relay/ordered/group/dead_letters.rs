@@ -21,7 +21,7 @@ impl LaneHolder<'_> {
         let run = self.run;
         for group in 0..self.groups.len() {
             let (members, began) = (&self.groups[group].members, Instant::now());
-            if began < self.groups[group].next_search_at {
+            if self.groups[group].name.is_none() || began < self.groups[group].next_search_at {
                 continue;
             }
             let pending = members

@@ -1,4 +1,4 @@
-//! Decides which topics a group's claim merges, and how many rows it takes. Every other topic claims in its own turn.
+//! Decides which topics their group claims, and how many rows a merge takes. Every other topic claims in its own turn.
 
 use std::time::Duration;
 
@@ -8,7 +8,12 @@ use crate::{
     collect::CollectVec as _,
     relay::{
         Mode,
-        ordered::{Lane, LaneHolder, fan_out::Readers, room::Load, topic::Merging},
+        ordered::{
+            Lane, LaneHolder,
+            fan_out::Readers,
+            room::Load,
+            topic::{ClaimedBy, Merging},
+        },
         scheduler::{
             capacity::{LaneDemand, MIN_SHARE, Room},
             memory::Reservation,
@@ -50,23 +55,61 @@ impl<'r> LaneHolder<'r> {
         since.is_some_and(|since| since.elapsed() < self.run.setup.config.lease)
     }
 
-    /// The topics to list in the group's claim, or none if there are fewer than two.
-    pub(super) fn claimable(&self, group: usize) -> Vec<usize> {
+    /// Whether the topic's group may claim for it.
+    fn is_ready(&self, topic: usize) -> bool {
+        let (holding, served) = (&self.topics[topic], self.served(topic));
+        self.run.setup.store.has_unprobed_claims()
+            && self.is_served(topic)
+            && holding.readers == Readers::One
+            && holding.backoffs.is_empty()
+            && !self.backoffs.has_failed(topic)
+            && served.linger.is_zero()
+            && !served.availability.is_unavailable()
+    }
+
+    /// The same without a merge. That statement does not report why it leaves rows behind, so the last probe must have found no reason.
+    pub(super) fn may_skip_probe(&self, topic: usize) -> bool {
+        let holding = &self.topics[topic];
+        self.is_ready(topic)
+            && self.run.mode == Mode::Serve
+            && holding.due.is_empty()
+            && !holding.is_paused
+            && !holding.needs_listing
+            && !self.run.ordered_topics[topic].lanes.is_any_stopped()
+    }
+
+    /// Whether the topic probably has rows that need no probe.
+    fn expects_rows(&self, topic: usize) -> bool {
+        let holding = &self.topics[topic];
+        match holding.overview {
+            // Only a probe explains an empty claim.
+            Some(overview) => {
+                !overview.needs_probe
+                    && !holding.last_turn.had_empty_lane()
+                    && self.likely_lanes(topic).contains(&true)
+            }
+            // After a cooldown, a claim from all lanes costs less than a probe and a claim from some.
+            None => {
+                self.has_cooled_down
+                    && holding.last_turn.had_rows()
+                    && !holding.written.contains(&true)
+                    && holding.probed_at.elapsed() < self.poll
+            }
+        }
+    }
+
+    /// The topics to list in the group's merge, or none if there are fewer than two.
+    pub(super) fn mergeable(&self, group: usize) -> Vec<usize> {
         let has_one_handler = self.has_one_handler(group);
         let (run, group, now) = (self.run, &self.groups[group], Instant::now());
-        if !group.subscriber.is_empty() || !run.setup.store.has_unprobed_claims() {
+        if !group.subscriber.is_empty() || group.members.len() < 2 {
             return Vec::new();
         }
         let mut topics = group.members.clone();
         topics.retain(|&topic| {
             let (holding, served) = (&self.topics[topic], self.served(topic));
-            self.is_served(topic)
-                && holding.readers == Readers::One
+            self.is_ready(topic)
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
-                && holding.backoffs.is_empty()
-                && !self.backoffs.has_failed(topic)
-                && served.linger.is_zero()
-                && !served.availability.is_unavailable()
                 && run.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
                 // One handler's limits must not slow the others down.
                 && (has_one_handler || served.allowance() >= MIN_SHARE)
@@ -77,7 +120,24 @@ impl<'r> LaneHolder<'r> {
         topics
     }
 
-    /// Decides, for the round that begins, which topics leave their lanes to their group.
+    /// Decides, from the overview, which of the topics that are not merged leave their lanes to their group.
+    pub(in crate::relay::ordered) fn choose_singles(&mut self) {
+        for (topic, state) in self.run.ordered_topics.iter().enumerate() {
+            if self.topics[topic].claimed_by == ClaimedBy::OwnTurn
+                && self.may_skip_probe(topic)
+                && self.expects_rows(topic)
+                && !state.due(&self.run.in_flight, Instant::now()).has_any()
+            {
+                let holding = &mut self.topics[topic];
+                holding.claimed_by = ClaimedBy::Single;
+                if holding.overview.is_some() {
+                    holding.skip_probe(self.poll);
+                }
+            }
+        }
+    }
+
+    /// Decides, for the round that begins, which topics their groups merge.
     pub(in crate::relay::ordered) fn merge_groups(&mut self) {
         for group in 0..self.groups.len() {
             let full_for = self.groups[group]
@@ -86,15 +146,14 @@ impl<'r> LaneHolder<'r> {
             let is_stuck = !self.has_one_handler(group)
                 && self.run.slots.free() > 0
                 && full_for.iter().any(|it| *it >= LONGEST_FULL);
-            for topic in self.claimable(group) {
+            for topic in self.mergeable(group) {
                 let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
                     *full_for >= LONGEST_AWAITED
                         && self.run.gate.awaits(self.served(topic).topic, lane)
                 });
                 let holding = &mut self.topics[topic];
-                holding.is_merged =
-                    holding.merging == Merging::Possible && !is_stuck && !is_awaited;
-                if holding.is_merged {
+                if holding.merging == Merging::Possible && !is_stuck && !is_awaited {
+                    holding.claimed_by = ClaimedBy::Merge;
                     holding.due.clear();
                 }
             }

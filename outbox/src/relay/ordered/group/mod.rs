@@ -1,16 +1,22 @@
 //! Order groups: one order for each key across several topics. Each topic keeps its own lanes and its own queues of blocked keys.
+//!
+//! A topic outside an order group is claimed as a group of one. It needs neither places nor the gate.
 
 mod claim;
 mod dead_letters;
 pub(in crate::relay) mod gate;
 mod members;
+mod merge;
 pub(in crate::relay) mod places;
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::lanes::{GroupLoad, LaneStates};
+use super::{
+    Topic,
+    lanes::{GroupLoad, LaneStates},
+};
 use crate::{
     relay::{
         Run,
@@ -22,7 +28,8 @@ use crate::{
 
 /// The topics of one order group that the relay serves for one subscriber.
 pub(super) struct Group {
-    name: &'static str,
+    /// `None` for a lone topic.
+    name: Option<&'static str>,
     subscriber: &'static str,
     /// Indexes in `Setup::ordered`. They are sorted by name, which is the order in which statements lock lanes.
     pub(super) members: Vec<usize>,
@@ -41,21 +48,21 @@ pub(super) struct Group {
 
 impl Group {
     /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
-    pub(super) fn all(run: &Run) -> Vec<Self> {
+    pub(super) fn all(run: &Run, holdings: &mut [Topic]) -> Vec<Self> {
         let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
         let mut topics = Vec::from_iter(0..ordered.len());
         topics.sort_shared_by_key(|topic| ordered[*topic].queue);
         for topic in topics {
             let queue = ordered[topic].queue;
-            let Some(name) = run.setup.subscribed.group_of(queue.topic) else {
-                continue;
-            };
-            let known = groups
-                .iter()
-                .position(|it| (it.name, it.subscriber) == (name, queue.subscriber));
-            let index = *run.ordered_topics[topic]
-                .group
-                .get_or_init(|| known.unwrap_or(groups.len()));
+            let name = run.setup.subscribed.group_of(queue.topic);
+            let known = groups.iter().position(|it| {
+                name.is_some() && (it.name, it.subscriber) == (name, queue.subscriber)
+            });
+            let index = known.unwrap_or(groups.len());
+            holdings[topic].group = index;
+            if name.is_some() {
+                run.ordered_topics[topic].group.get_or_init(|| index);
+            }
             if known.is_none() {
                 groups.push(Self {
                     name,

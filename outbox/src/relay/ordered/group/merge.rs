@@ -1,0 +1,289 @@
+//! Claims several topics of a group with one statement, and finds out for which rows that proves the order.
+
+use std::{array, time::Duration};
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{claim::Outcome, places::Proof};
+use crate::{
+    Error,
+    collect::CollectVec as _,
+    relay::{
+        connection::with_session,
+        ordered::{
+            LaneHolder,
+            fetch::number_of,
+            lanes::Stop,
+            start::Leasing,
+            topic::{ClaimedBy, Merging},
+        },
+        scheduler::{Claimant, Request, capacity::Room},
+    },
+    row::lane::{LANES, LaneKey},
+    store::{Fault, GroupClaim, GroupMember, GroupRows},
+};
+
+/// How long topics claim separately after they may have made a claim fail. Their own claims confine and report the failure.
+const SUSPENSION: Duration = Duration::from_secs(5);
+
+/// The same after a failure that is likely to recur, and that restarts lanes each time.
+const LONG_SUSPENSION: Duration = Duration::from_secs(60);
+
+/// After a claim that needed a merge, the cheaper statement is skipped for this long.
+const MERGING_FOR: Duration = Duration::from_millis(200);
+
+impl LaneHolder<'_> {
+    pub(super) async fn claim_merged(
+        &mut self,
+        group: usize,
+        wanted: [bool; LANES],
+    ) -> Result<Outcome, Error> {
+        let topics = &self.mergeable(group);
+        let (run, lanes) = (
+            self.run,
+            (0..LANES)
+                .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
+                .collect_vec(),
+        );
+        // A topic that has dropped out since the round began needs a turn of its own.
+        let has_dropped_out = |topic: &usize| {
+            self.topics[*topic].claimed_by == ClaimedBy::Merge && !topics.contains(topic)
+        };
+        let needs_round = self.groups[group].members.iter().any(has_dropped_out);
+        let nothing = if needs_round {
+            Outcome::Unfinished
+        } else {
+            Outcome::Nothing
+        };
+        if topics.is_empty() || lanes.is_empty() {
+            return Ok(nothing);
+        }
+        // Both the order within a topic and the proofs depend on the blocked keys. The next round lists them.
+        if topics.iter().any(|topic| self.topics[*topic].needs_listing) {
+            return Ok(Outcome::Unfinished);
+        }
+        let (room, _reserved) = self.group_room(group, topics, &lanes);
+        let has_room = room.per_lane.iter().any(|limit| *limit > 0);
+        let Some(_permit) = has_room
+            .then(|| run.permit(Claimant::Ordered, Request::Due))
+            .flatten()
+        else {
+            return Ok(nothing);
+        };
+        // Read this before the lanes and their rows, so that any later failure voids the proofs.
+        let since = run.gate.places.now();
+        let (claim, sent) = (self.describe(group, topics, &lanes, &room), Instant::now());
+        let found = match with_session!(self.connection, "claiming messages", |session| session
+            .claim_group(&claim))
+        {
+            Ok(found) => found,
+            Err(error) => {
+                return self
+                    .separate(topics, &lanes, error)
+                    .map(|()| Outcome::Unfinished);
+            }
+        };
+        let mut needs_round = self.update_topics(topics, &claim, &found) || needs_round;
+        for &(lane, _) in &claim.lanes {
+            // Other lanes may have left their room to this one, so they need a claim even if this one was empty.
+            let has_more = &mut self.groups[group].backlogs.has_more[lane];
+            needs_round |= *has_more && found.rows.is_empty();
+            *has_more = found.has_more[lane] && !found.rows.is_empty();
+        }
+        let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
+        let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
+            || found.has_more.contains(&true)
+            || room.per_lane.contains(&0);
+        if !found.has_taken_all && (claim.expects_few || has_more) {
+            self.groups[group].expects_few_from = Instant::now() + MERGING_FOR;
+        }
+        let rows = found.rows.len();
+        if rows == 0 {
+            return Ok(if needs_round {
+                Outcome::Unfinished
+            } else {
+                Outcome::Nothing
+            });
+        }
+        self.count_claim(rows);
+        (self.first_group, self.groups_go_first) = (group + 1, false);
+        self.claimed_in_step += rows;
+        self.cool_down_after(sent, self.claimed_in_step == rows);
+        if has_more {
+            self.cooldown.left_behind();
+        }
+        let leasing = Leasing {
+            run,
+            filling: room.filling,
+            claimed_at: sent,
+            group: Some(&self.groups[group].load),
+        };
+        self.start_merged(topics, &claim, found, &leasing, since);
+        Ok(if has_more || needs_round {
+            Outcome::Unfinished
+        } else {
+            Outcome::AllRows
+        })
+    }
+
+    fn describe(
+        &mut self,
+        group: usize,
+        topics: &[usize],
+        lanes: &[usize],
+        room: &Room,
+    ) -> GroupClaim {
+        let (run, mut members, mut positions) =
+            (self.run, Vec::new(), vec![None; self.topics.len()]);
+        let highest_limit = *room.per_lane.iter().max().unwrap_or(&0);
+        for &topic in topics {
+            self.topics[topic].rewind_after(self.poll);
+            let (holding, ordered) = (&self.topics[topic], &run.setup.ordered[topic]);
+            let versions = &run.setup.served[ordered.served()];
+            positions[topic] = Some(members.len());
+            members.push(GroupMember {
+                topic: ordered.queue.topic,
+                versions: versions[0].route.variant.version
+                    ..=versions[versions.len() - 1].route.variant.version,
+                held_by: holding.token,
+                depth: number_of(holding.depth.for_limit(highest_limit)),
+                watermarks: array::from_fn(|lane| {
+                    self.is_open(topic, lane)
+                        .then(|| holding.watermarks[lane].at().unwrap_or_default())
+                }),
+                in_flight: Default::default(),
+            });
+        }
+        run.in_flight.each_ordered(|id, row| {
+            if let Some(n) = row.place.as_ref().and_then(|place| positions[place.topic]) {
+                members[n].in_flight[row.key.lane()].push(id);
+            }
+        });
+        let lanes = lanes
+            .iter()
+            .zip(&room.per_lane)
+            .filter(|(_, limit)| **limit > 0);
+        GroupClaim {
+            relay: run.id,
+            group: self.groups[group].name.unwrap_or_default(),
+            members,
+            lanes: lanes
+                .map(|(lane, limit)| (*lane, number_of(*limit)))
+                .collect_vec(),
+            limit: number_of(room.rows),
+            bytes: room.bytes,
+            token: Uuid::new_v4(),
+            lease: run.setup.config.lease,
+            cutoff: self.cutoff,
+            expects_few: self.groups[group].expects_few_from <= Instant::now(),
+        }
+    }
+
+    /// Lets the topics claim separately after a failure.
+    fn separate(&mut self, topics: &[usize], lanes: &[usize], error: Error) -> Result<(), Error> {
+        let fault = self.connection.fault(&error);
+        let may_recur = fault == Fault::Refused || (fault != Fault::Locked && error.is_timeout());
+        let until = Instant::now()
+            + if may_recur {
+                LONG_SUSPENSION
+            } else {
+                SUSPENSION
+            };
+        for &topic in topics {
+            self.topics[topic].merging = Merging::Suspended(until);
+        }
+        if self.affects_all(&error) {
+            return Err(error);
+        }
+        if fault != Fault::Locked {
+            // The claim may have committed, and returned a row that can't be read.
+            for state in topics.iter().map(|topic| &self.run.ordered_topics[*topic]) {
+                lanes
+                    .iter()
+                    .for_each(|lane| state.lanes.stop(*lane, Stop::Lost));
+            }
+            if self.shared_failures.allow("failed claims of groups") {
+                tracing::warn!("claiming each topic of an order group separately: {error}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it in its own turn.
+    fn update_topics(&mut self, topics: &[usize], claim: &GroupClaim, found: &GroupRows) -> bool {
+        let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
+        let mut totals = [0; LANES];
+        for (n, it) in &found.rows {
+            let lane = LaneKey::of(it.row.key.as_deref()).lane();
+            counts[*n][lane] += 1;
+            totals[lane] += 1;
+            last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
+        }
+        let most = |of_lanes: &[usize]| *of_lanes.iter().max().unwrap_or(&0);
+        let mut needs_turn = !found.unreadable.is_empty();
+        for (n, &topic) in topics.iter().enumerate() {
+            self.served(topic).limiter.demand.end_wait();
+            let holding = &mut self.topics[topic];
+            holding.merging = match found.merged.contains(&n) {
+                _ if found.unreadable.contains(&n) => {
+                    Merging::Suspended(Instant::now() + SUSPENSION)
+                }
+                true => Merging::Possible,
+                false => Merging::LeftOut,
+            };
+            if holding.merging != Merging::Possible {
+                needs_turn |= holding.claimed_by == ClaimedBy::Merge;
+                continue;
+            }
+            holding.depth.claimed(
+                claim.members[n].depth as usize,
+                most(&counts[n]),
+                most(&totals),
+            );
+            for (lane, watermark) in holding.watermarks.iter_mut().enumerate() {
+                let is_scanned = counts[n][lane] > 0
+                    || (found.is_whole[lane] && claim.members[n].watermarks[lane].is_some());
+                if let Some((last, snapshot)) = last[lane].filter(|_| is_scanned) {
+                    watermark.claimed(last, snapshot);
+                }
+            }
+        }
+        needs_turn
+    }
+
+    /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but a lane's holder knows them.
+    fn start_merged(
+        &self,
+        topics: &[usize],
+        claim: &GroupClaim,
+        found: GroupRows,
+        leasing: &Leasing<'_>,
+        since: u64,
+    ) {
+        let is_proven: [bool; LANES] = array::from_fn(|lane| {
+            found.are_others_empty
+                && found.is_whole[lane]
+                && found
+                    .merged
+                    .iter()
+                    .all(|n| claim.members[*n].watermarks[lane].is_some())
+        });
+        let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
+        let with_blocked_keys = states.filter(|it| it.has_blocked_keys()).collect_vec();
+        let mut of_topics = topics.iter().map(|_| Vec::new()).collect_vec();
+        for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
+            let key = LaneKey::of(row.row.key.as_deref());
+            let is_proven =
+                is_proven[key.lane()] && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
+            let proof = is_proven.then_some(Proof {
+                since,
+                is_split: found.is_split,
+            });
+            of_topics[n].push(leasing.row(topics[n], row, lease, proof));
+        }
+        for (&topic, rows) in topics.iter().zip(of_topics).filter(|it| !it.1.is_empty()) {
+            self.start(topic, rows, false);
+        }
+    }
+}
