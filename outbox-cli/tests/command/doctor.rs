@@ -33,6 +33,7 @@ on_every_database! {
     mariadb: [
         missing_and_excess_privileges_are_reported_with_their_fix,
         a_connection_limit_is_reported,
+        the_privilege_to_truncate_is_reported,
         sessions_are_counted_whatever_their_statements_contain,
         a_read_only_server_with_an_anonymous_account_is_examined,
         a_read_only_mysql_database_is_an_error,
@@ -143,8 +144,13 @@ async fn memberships_of_public_roles_are_errors(_: Db) {
 
 async fn the_privilege_to_truncate_is_reported(db: Db) {
     let role = granted(&db, "relay").await;
+    let privilege = if db.url().starts_with("mysql") {
+        "DROP"
+    } else {
+        "TRUNCATE"
+    };
     db.execute(&format!(
-        "GRANT TRUNCATE ON outbox_journal TO {}",
+        "GRANT {privilege} ON outbox_journal TO {}",
         role.grantee
     ))
     .await;

@@ -316,10 +316,10 @@ impl Privilege {
         all
     }
 
-    /// TRUNCATE on each table, which no role needs. Only Postgres has this privilege.
-    pub(crate) fn truncations() -> Vec<Self> {
+    /// The privilege to empty each table, which no role needs. `action` is the database's name for it.
+    pub(crate) fn truncations(action: &'static str) -> Vec<Self> {
         let deletes = Self::all().into_iter().filter(|it| it.action == "DELETE");
-        distinct(deletes.map(|it| (it.table, "TRUNCATE")))
+        distinct(deletes.map(|it| (it.table, action)))
     }
 
     /// Every way to read or write the rows of any table.

@@ -155,10 +155,11 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
     };
     let mut findings = review.missing();
     let truncations = match catalog.dialect() {
-        Dialect::Postgres => catalog.current_role(&Privilege::truncations()).await?.held,
-        _ => Vec::new(),
+        Dialect::Postgres => Privilege::truncations("TRUNCATE"),
+        Dialect::Mysql => Privilege::truncations("DROP"),
+        Dialect::Sqlite => Vec::new(),
     };
-    findings.extend(review.excess(&truncations));
+    findings.extend(review.excess(&catalog.current_role(&truncations).await?.held));
     if role.lacks_schema {
         return Ok(findings);
     }

@@ -4,7 +4,7 @@
 use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _};
 
 use super::{
-    super::{Catalog as _, CurrentRole, MissingPrivileges, Privilege, Uses},
+    super::{Catalog as _, CurrentRole, MissingPrivileges, Privilege, Uses, sql::block},
     Mysql,
 };
 use crate::{Error, error::Context as _};
@@ -34,6 +34,11 @@ pub(super) async fn current(
         ..CurrentRole::default()
     };
     for &privilege in asked {
+        if privilege.action == "DROP" {
+            let is_held = may_drop(store, &mut connection, privilege.table).await?;
+            found.held.extend(is_held.then_some(privilege));
+            continue;
+        }
         match probe(store, &mut connection, privilege).await {
             Ok(()) => found.held.push(privilege),
             // ER_TABLEACCESS_DENIED_ERROR, ER_COLUMNACCESS_DENIED_ERROR
@@ -51,6 +56,20 @@ pub(super) async fn current(
     }
     connection.back();
     Ok(found)
+}
+
+/// No harmless statement requires DROP, so this reads the catalog, and misses a grant to a role.
+async fn may_drop(
+    store: &Mysql,
+    connection: &mut MySqlConnection,
+    table: &str,
+) -> Result<bool, sqlx::Error> {
+    let outbox = &store.outbox.settings().table;
+    let grant = sqlx::query(block!("sql/catalog.sql", may_drop))
+        .bind(outbox.schema())
+        .bind(table.replacen("outbox", outbox.name(), 1))
+        .bind(outbox.schema());
+    Ok(grant.fetch_optional(connection).await?.is_some())
 }
 
 async fn probe(

@@ -14,6 +14,20 @@ WHERE (grantee LIKE '''''@%' OR grantee = '''PUBLIC''@''''')
     AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'ALTER', 'DROP', 'TRIGGER')
 ORDER BY 1, 2, 3;
 
+-- name: may_drop
+-- Binds the outbox's schema, a table, and the schema again. The catalog quotes the user and the host, and CURRENT_USER() does not.
+SELECT 1 FROM (
+    SELECT grantee, privilege_type FROM information_schema.table_privileges
+    WHERE CAST(table_schema AS BINARY) = CAST(IFNULL(?, DATABASE()) AS BINARY) AND CAST(table_name AS BINARY) = CAST(? AS BINARY)
+    UNION ALL
+    SELECT grantee, privilege_type FROM information_schema.schema_privileges
+    WHERE CAST(IFNULL(?, DATABASE()) AS BINARY) LIKE CAST(table_schema AS BINARY)
+    UNION ALL
+    SELECT grantee, privilege_type FROM information_schema.user_privileges
+) AS granted
+WHERE privilege_type = 'DROP' AND CAST(REPLACE(grantee, '''', '') AS BINARY) = CAST(REPLACE(CURRENT_USER(), '''', '') AS BINARY)
+LIMIT 1;
+
 -- name: read_only_database
 -- Binds the outbox's schema. MariaDB and earlier versions of MySQL lack the option, and skip the comment.
 SELECT name FROM (SELECT CAST(IFNULL(?, DATABASE()) AS CHAR) AS name) AS own
