@@ -114,11 +114,11 @@ impl Schema {
     }
 
     /// Returns the schema for a program that does not run the Rust type's code. The units of Unix times stay, because they give the
-    /// numbers their meaning.
+    /// numbers their meaning. A `BigDecimal` stays too, because generated code also writes its exponents.
     #[must_use]
     pub fn without_code(&self) -> Self {
         let (mut schema, mut sites) = (self.clone(), self.inventory().sites);
-        sites.retain(|site| site.is_known() && site.unit.is_some());
+        sites.retain(|site| site.is_known() && (site.unit.is_some() || site.code == "BigDecimal"));
         schema.set_inventory(&Inventory {
             sites,
             ..Inventory::default()

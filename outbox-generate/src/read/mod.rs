@@ -3,6 +3,7 @@
 mod alternatives;
 mod array;
 mod compile;
+mod decimals;
 mod key;
 mod literals;
 mod models;
@@ -64,7 +65,7 @@ impl Message {
             errors.retain(|error| !error.ends_with("` is missing"));
         }
         let message = document.and_then(|document| {
-            let mut reads = compile::compile(&document.schema.reads)
+            let mut reads = compile::compile(&decimals::corrected(&document.schema.reads))
                 .map_err(|errors| own.extend(errors))
                 .ok()?;
             reads.unchecked.extend(document.ignored);
@@ -186,7 +187,7 @@ impl Message {
         }));
         let mut definitions = self.reads.definitions.clone();
         if self.schema.writes != self.schema.reads {
-            match compile::compile(&self.schema.writes) {
+            match compile::compile(&decimals::corrected(&self.schema.writes)) {
                 Ok(writes) => {
                     errors.extend(written::combine(&mut definitions, &writes.definitions))
                 }
