@@ -20,6 +20,14 @@ impl Enlist for Tx<'_> {
     }
 }
 
+/// Refuses a connection on which a transaction was cancelled.
+pub fn checked(conn: &mut AsyncPgConnection) -> Result<&mut AsyncPgConnection, DieselError> {
+    match AnsiTransactionManager::is_broken_transaction_manager(conn) {
+        true => Err(DieselError::BrokenTransactionManager),
+        false => Ok(conn),
+    }
+}
+
 #[derive(QueryableByName)]
 struct Row {
     #[diesel(sql_type = Text)]

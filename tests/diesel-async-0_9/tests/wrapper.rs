@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use diesel_async::{AsyncConnection as _, AsyncPgConnection};
+use diesel_async::{AsyncConnection as _, AsyncPgConnection, SimpleAsyncConnection as _};
 use outbox::{Outbox, Relay, Router, State};
-use outbox_diesel_async_0_9::Tx;
+use outbox_diesel_async_0_9::{Tx, checked};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Seen = Arc<Mutex<Vec<String>>>;
@@ -34,7 +34,7 @@ async fn only_the_message_of_a_committed_transaction_is_delivered() -> Result<()
         .await;
     assert!(outside.expect_err("is refused").is_not_in_transaction());
     for (text, commits) in [("rolled back", false), ("it's \"$1\" 🐚", true)] {
-        let result = conn.transaction(async |conn| {
+        let result = checked(&mut conn)?.transaction(async |conn| {
             let note = Note(text.to_owned());
             for is_duplicate in [false, true] {
                 let published = note
@@ -63,6 +63,32 @@ async fn only_the_message_of_a_committed_transaction_is_delivered() -> Result<()
         .drain()
         .await?;
     assert_eq!(*seen.lock().expect("not poisoned"), ["it's \"$1\" 🐚"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_connection_is_refused_after_a_cancelled_transaction() -> Result<(), Failure> {
+    for is_in_commit in [true, false] {
+        let mut conn =
+            AsyncPgConnection::establish(&std::env::var("OUTBOX_TEST_POSTGRES")?).await?;
+        let (reached, cancel) = tokio::sync::oneshot::channel();
+        let transaction = checked(&mut conn)?.transaction(async |conn| {
+            // A cursor with HOLD runs its query during the commit.
+            conn.batch_execute("DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(1)")
+                .await?;
+            reached.send(()).expect("the test waits");
+            if !is_in_commit {
+                std::future::pending::<()>().await;
+            }
+            Ok::<_, Failure>(())
+        });
+        tokio::select! {
+            biased;
+            _ = cancel => {}
+            ended = transaction => panic!("{ended:?}"),
+        }
+        assert!(checked(&mut conn).is_err());
+    }
     Ok(())
 }
 
