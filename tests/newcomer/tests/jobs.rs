@@ -80,14 +80,37 @@ fn a_test_with_a_full_size_affects_a_job_that_uses_it() {
     }
 }
 
-#[test]
-fn results_stay_valid_until_their_inputs_change() {
+/// A repository in which the jobs `kafka` and `packages` have passed.
+fn repository() -> tempfile::TempDir {
     let copy = tempfile::tempdir().expect("a folder");
     let prepare = r#"cp -r "$ROOT"/{scripts,Cargo.toml,Cargo.lock,.gitignore} .
         echo 'run_full() { echo "ran $1"; }' >>scripts/lib/jobs.sh
         git init -q; git add .; git -c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -qm first
         scripts/test --full kafka packages"#;
     run(&copy, prepare);
+    copy
+}
+
+#[test]
+fn another_clone_resumes_from_the_jobs_that_passed_on_committed_files() {
+    let script = "{
+            echo text >CHANGELOG.md; scripts/test --full packages editor; rm CHANGELOG.md
+            sed -i 's/^passed/FAILED/' target/jobs/full/editor.result
+            scripts/test --full --record; rm target/jobs/full/*
+            echo >>scripts/kafka; scripts/test --full kafka; git checkout scripts/kafka
+        } >&2
+        scripts/test --full --resume kafka packages editor | sed -n 's/^ran//p'";
+    let copy = repository();
+    assert_eq!(Vec::from_iter(run(&copy, script)), ["editor", "packages"]);
+    run(
+        &copy,
+        "echo >>scripts/kafka; ! scripts/test --full --status kafka",
+    );
+}
+
+#[test]
+fn results_stay_valid_until_their_inputs_change() {
+    let copy = repository();
     let listed = |change: &str| {
         Vec::from_iter(run(
             &copy,
