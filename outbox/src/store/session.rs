@@ -236,6 +236,12 @@ pub(crate) struct Limits {
         allow(dead_code, reason = "SQLite has no such setting")
     )]
     pub(crate) ignores_read_only: bool,
+    /// The owner replaces the session if the server has closed it for being idle.
+    #[cfg_attr(
+        not(feature = "mysql"),
+        allow(dead_code, reason = "only MySQL has to close idle sessions")
+    )]
+    pub(crate) is_replaceable: bool,
 }
 
 impl From<Duration> for Limits {
@@ -244,6 +250,7 @@ impl From<Duration> for Limits {
             statement: timeout,
             lock: timeout,
             ignores_read_only: false,
+            is_replaceable: false,
         }
     }
 }

@@ -276,6 +276,7 @@ impl Connection {
     async fn open(&mut self) -> Result<OpenSession, Error> {
         let limits = Limits {
             ignores_read_only: self.tracker.ignores_read_only,
+            is_replaceable: true,
             ..self
                 .shared
                 .as_ref()

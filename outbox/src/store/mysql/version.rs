@@ -27,6 +27,10 @@ const TOLERATED_MYSQL: (u32, u32, u32) = (8, 0, 17);
 /// is published, and a shorter timeout would end it.
 const IDLE: u32 = 28_800;
 
+/// MySQL has no timeout for idle transactions, so only `wait_timeout` frees the rows that a lost relay has locked. It is the statement's
+/// limit plus these seconds, which keep a session open between heartbeats.
+const MYSQL_IDLE: u64 = 15;
+
 /// Engines that speak the protocol of MySQL: a part of the version in lower case, the engine's name, and the obstacle.
 const OTHER_ENGINES: [(&str, &str, &str); 3] = [
     ("tidb", "TiDB", "takes no locks with SKIP LOCKED"),
@@ -82,13 +86,18 @@ impl Server {
     /// Returns the SQL that configures a relay's session, overriding the defaults of the server and the account.
     pub(super) fn settings(self, limits: Limits) -> String {
         let seconds = |limit: Duration| limit.as_secs().max(1);
+        let idle = match self {
+            Self::MySql if limits.is_replaceable => (seconds(limits.statement) + MYSQL_IDLE)
+                .min(IDLE.into())
+                .to_string(),
+            _ => format!("CAST(GREATEST(@@SESSION.wait_timeout, {IDLE}) AS SIGNED)"),
+        };
         let mut sql = format!(
             // At REPEATABLE READ, a claim would lock the gaps between rows, which would block publishers.
             "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; \
              SET SESSION TRANSACTION READ WRITE; \
              SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', \
-             autocommit = 1, innodb_lock_wait_timeout = {}, \
-             wait_timeout = CAST(GREATEST(@@SESSION.wait_timeout, {IDLE}) AS SIGNED)",
+             autocommit = 1, innodb_lock_wait_timeout = {}, wait_timeout = {idle}",
             seconds(limits.lock)
         );
         match self {

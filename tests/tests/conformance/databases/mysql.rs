@@ -27,6 +27,7 @@ on_every_database! {
         a_migration_interrupted_at_any_point_can_be_completed,
         names_are_quoted_and_a_schema_is_a_database,
         a_relay_needs_no_ddl_privileges,
+        a_claim_whose_connection_vanishes_is_rolled_back,
         a_payload_nested_too_deeply_is_rejected_and_not_lost,
         a_publish_in_the_same_process_is_noticed,
         polling_cost_does_not_grow_with_unrelated_rows,
@@ -242,6 +243,30 @@ async fn a_non_strict_sql_mode_truncates_nothing(db: Db) {
     let row = db.row(published.id).await.expect("it is there");
     assert_eq!((row.key, row.dedup_key), (Some(key.clone()), Some(key)));
     assert!(row.payload.len() > 70_000);
+}
+
+async fn a_claim_whose_connection_vanishes_is_rolled_back(db: Db) {
+    const GATE: &str = "RIGHT(DATABASE(), 50)";
+    const ENTERED: &str = "CONCAT('entered', RIGHT(DATABASE(), 50))";
+    db.execute(&format!(
+        "CREATE TRIGGER wait BEFORE UPDATE ON outbox FOR EACH ROW \
+         SET @passed = GET_LOCK({ENTERED}, 0) + GET_LOCK({GATE}, 60) + RELEASE_LOCK({GATE})"
+    ))
+    .await;
+    let mut gate = db.begin().await;
+    gate.execute(&format!("DO GET_LOCK({GATE}, 0)")).await;
+    db.publish(&Task::named("locked")).await;
+    let (distant, proxy) = db.behind_a_proxy().await;
+    let relay = relay!(distant, TASKS, Recorder::succeeding(); store_timeout(secs(3))).spawn();
+    let claims = format!("SELECT COUNT(IS_USED_LOCK({ENTERED}))");
+    eventually(LONG, || db.scalar(&claims), |claims| *claims == 1).await;
+
+    proxy.swallow();
+    gate.execute(&format!("DO RELEASE_LOCK({GATE})")).await;
+    gate.rollback().await;
+    eventually(2 * LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
+    proxy.close_swallowed();
+    drop(relay);
 }
 
 /// The statements of all scripts, one by one.
