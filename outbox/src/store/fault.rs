@@ -110,7 +110,8 @@ impl Code {
 
     /// Parses the code that another driver has reported.
     fn given(dialect: Dialect, error: &DriverError) -> Option<Self> {
-        let code = error.code()?;
+        let code = error.code().filter(|code| *code != "HY000");
+        let code = code.or_else(|| Self::of_lock_error(dialect, &error.to_string()))?;
         Some(match dialect {
             // The low byte is the primary result code.
             Dialect::Sqlite => Self::Sqlite(code.parse::<u32>().ok()? & 0xff),
@@ -120,6 +121,18 @@ impl Code {
             },
             Dialect::Postgres => Self::State(code.to_owned()),
         })
+    }
+
+    /// Recognizes a lock error by its text. diesel keeps no codes, and some drivers have only MySQL's general SQLSTATE.
+    fn of_lock_error(dialect: Dialect, text: &str) -> Option<&'static str> {
+        match dialect {
+            Dialect::Sqlite if text.contains("database is locked") => Some("5"),
+            Dialect::Mysql if text.contains("Lock wait timeout exceeded") => Some("1205"),
+            Dialect::Mysql if text.contains("Deadlock found") => Some("1213"),
+            Dialect::Postgres if text.contains("deadlock detected") => Some("40P01"),
+            Dialect::Postgres if text.contains("due to lock timeout") => Some("55P03"),
+            _ => None,
+        }
     }
 
     /// The same transaction may succeed when it is run again: see [`is_retryable`].

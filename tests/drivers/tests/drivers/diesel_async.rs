@@ -96,3 +96,25 @@ async fn a_publish_after_a_cancelled_transaction_is_refused() {
     assert_eq!(rows(&db).await, (0, 0));
     db.remove().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_timeout_is_retryable() {
+    let db = Db::postgres().await;
+    let mut holder = db.begin().await;
+    holder.execute("LOCK TABLE outbox").await;
+    let mut connection = AsyncPgConnection::establish(&db.url())
+        .await
+        .expect("connects");
+    let ended = connection.transaction(async |tx| {
+        tx.batch_execute("SET LOCAL lock_timeout = 1").await?;
+        let error = Task::named("late")
+            .publish(tx)
+            .await
+            .expect_err("times out");
+        assert!(error.is_retryable(), "{error}");
+        Err::<(), _>(Refused::RollbackTransaction)
+    });
+    assert_eq!(ended.await, Err(Refused::RollbackTransaction));
+    holder.rollback().await;
+    db.remove().await;
+}

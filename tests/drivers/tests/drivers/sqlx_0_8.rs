@@ -130,3 +130,30 @@ async fn a_publish_announces_its_route_as_with_the_current_sqlx() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_timeout_on_mariadb_is_retryable() {
+    let (db, task) = (Db::mariadb().await, Task::named(TEXT));
+    let (keyed, mut holder) = (task.publication().dedup_key("one"), db.begin().await);
+    db.outbox()
+        .publish(&keyed, &mut holder)
+        .await
+        .expect("publishes");
+    let mut connection = sqlx_0_8::MySqlConnection::connect(&db.url())
+        .await
+        .expect("connects");
+    let mut tx = connection.begin().await.expect("begins");
+    sqlx_0_8::query("SET innodb_lock_wait_timeout = 1")
+        .execute(&mut *tx)
+        .await
+        .expect("is set");
+    let error = db
+        .outbox()
+        .publish(&keyed, &mut tx)
+        .await
+        .expect_err("times out");
+    assert!(error.is_retryable(), "{error}");
+    tx.rollback().await.expect("rolls back");
+    holder.rollback().await;
+    db.remove().await;
+}
