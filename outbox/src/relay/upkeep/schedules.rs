@@ -27,6 +27,9 @@ const LONGEST: Duration = Duration::from_secs(60);
 /// The relay closes its connection during waits that are longer than this.
 const SHORT: Duration = Duration::from_secs(5);
 
+/// A last tick that is further ahead than this is reported. Resetting it could repeat ticks, because the current time may be the wrong one.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(10 * 60);
+
 /// Publishes ticks as they become due, until `done` is cancelled.
 pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
     let timer = Timer {
@@ -122,6 +125,12 @@ impl Publisher<'_> {
         let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
         let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
         let mut last = ticks.of(&scheduled.id).unwrap_or(now);
+        if last > now.plus(CLOCK_TOLERANCE) {
+            return Err(Error::config(format!(
+                "the schedule of `{topic}` has stopped, because its last tick is in the future; if the database's clock is right now, \
+                 delete the topic's rows in `outbox_schedules`"
+            )));
+        }
         // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
         // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
         if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {

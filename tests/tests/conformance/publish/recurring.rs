@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 use crate::{
     metrics_recorder::recorded,
-    support::{all_delivered, drained},
+    support::{all_delivered, drained, troubled},
 };
 
 on_every_database! {
@@ -28,7 +28,7 @@ on_every_database! {
         after_an_outage_each_tick_is_published_if_asked_for,
         a_running_relay_publishes_missed_ticks,
     ],
-    direct: [the_error_names_the_privileges_that_a_schedule_needs],
+    direct: [the_error_names_the_privileges_that_a_schedule_needs, a_last_tick_in_the_future_is_reported],
     sqlite: [
         a_tick_whose_message_cannot_be_built_blocks_no_other_message,
         a_tick_whose_message_cannot_be_built_blocks_no_earlier_tick,
@@ -435,4 +435,20 @@ async fn the_error_names_the_privileges_that_a_schedule_needs(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 1);
     db.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
         .await;
+}
+
+async fn a_last_tick_in_the_future_is_reported(db: Db) {
+    let relay = relay!(db, ROUTER, Recorder::succeeding(); schedule(yearly()));
+    drained(&relay).await;
+    db.execute("UPDATE outbox_schedules SET last_tick = last_tick + interval '3 years'")
+        .await;
+    let relay = relay.spawn();
+    troubled(&relay, "its last tick is in the future").await;
+    db.execute("DELETE FROM outbox_schedules").await;
+    eventually(
+        LONG,
+        || async { relay.health() },
+        |health| matches!(health, Health::Live),
+    )
+    .await;
 }
