@@ -44,13 +44,30 @@ pub(crate) enum Failure {
     Refused(String),
 }
 
+impl Answer {
+    /// Reports the outcome of the entry `id`, like [`Failure::report`].
+    fn report(&self, id: &str, message: Outgoing) -> Option<Outgoing> {
+        if self.taken.iter().any(|taken| taken == id) {
+            message.ack();
+            return None;
+        }
+        // Dropping the message counts as a failed attempt.
+        let refused = self.refused.iter().find(|refused| refused.id == id)?;
+        Failure::from(refused).report(message)
+    }
+}
+
 impl Failure {
-    fn report(&self, message: Outgoing) {
+    /// Reports the failure, or returns the message if it is worth sending again with fewer headers.
+    fn report(&self, mut message: Outgoing) -> Option<Outgoing> {
         match self {
             Self::Unavailable(why) => message.unavailable(why),
             Self::Silence(why) => message.unanswered(why),
+            // A destination can have a lower `MaximumMessageSize`, whose refusal has no code of its own.
+            Self::Refused(_) if message.drop_large_headers() => return Some(message),
             Self::Refused(why) => message.fail(HandlerError::dead_letter(why.clone())),
         }
+        None
     }
 }
 
@@ -61,42 +78,23 @@ pub(crate) async fn deliver<S: Service>(
     messages: Vec<Outgoing>,
     always_topic: bool,
 ) {
-    let entries = messages
-        .into_iter()
-        .map(|message| Entry::new(message, destination, S::CALL_BYTES, always_topic));
-    let mut waiting = calls(entries.collect(), S::CALL_BYTES);
+    let entry = |message| Entry::new(message, destination, S::CALL_BYTES, always_topic);
+    let mut waiting = calls(messages.into_iter().map(entry).collect(), S::CALL_BYTES);
     while let Some(call) = waiting.pop() {
-        let sent = tokio::time::timeout(TIMEOUT, service.send(destination, &call));
-        let failure = match sent.await {
-            Ok(Ok(answer)) => {
-                tell(call, &answer);
-                continue;
-            }
-            Ok(Err(failure)) => failure,
-            Err(_) => Failure::Silence("AWS did not respond in time".to_owned()),
-        };
-        if matches!(failure, Failure::Refused(_)) && call.len() > 1 {
+        let sent = tokio::time::timeout(TIMEOUT, service.send(destination, &call)).await;
+        let sent = sent
+            .unwrap_or_else(|_| Err(Failure::Silence("AWS did not respond in time".to_owned())));
+        if matches!(sent, Err(Failure::Refused(_))) && call.len() > 1 {
             // One invalid entry fails the whole call, so resend each entry alone.
             waiting.extend(call.into_iter().map(|entry| vec![entry]));
             continue;
         }
-        for Entry { message, .. } in call {
-            failure.report(message);
+        for (n, Entry { message, .. }) in call.into_iter().enumerate() {
+            let smaller = match &sent {
+                Ok(answer) => answer.report(&n.to_string(), message),
+                Err(failure) => failure.report(message),
+            };
+            waiting.extend(smaller.map(|message| vec![entry(message)]));
         }
-    }
-}
-
-fn tell(call: Vec<Entry>, answer: &Answer) {
-    for (n, Entry { message, .. }) in call.into_iter().enumerate() {
-        let id = n.to_string();
-        if answer.taken.contains(&id) {
-            message.ack();
-            continue;
-        }
-        let Some(refused) = answer.refused.iter().find(|refused| refused.id == id) else {
-            // Dropping the message counts as a failed attempt.
-            continue;
-        };
-        Failure::from(refused).report(message);
     }
 }

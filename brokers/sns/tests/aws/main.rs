@@ -483,6 +483,24 @@ async fn sns_decides_whether_a_message_over_256_kib_is_too_large() {
     db.remove().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_received_message_loses_headers_to_fit_a_lower_maximum_size() {
+    let (db, service) = (Db::sqlite().await, Played::start().await);
+    service.max_size(8 * 1024);
+    for source_id in [r#""outbox-source-id":"theirs","#, ""] {
+        db.insert_tasks("lab.errand", 1).await;
+        let headers = format!(r#"{{{source_id}"large":"{}"}}"#, "x".repeat(10_000));
+        db.execute(&format!(
+            "UPDATE outbox SET headers = '{headers}' WHERE headers IS NULL"
+        ))
+        .await;
+    }
+    let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(1));
+    ends(&db, relay.spawn(), 1, 1).await;
+    assert_eq!(db.count("headers LIKE '%theirs%'").await, 0);
+    db.remove().await;
+}
+
 /// AWS does not document whether it reports these codes for individual entries, so the mock assumes that it does.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sender_fault_unrelated_to_the_entry_costs_no_attempt() {
