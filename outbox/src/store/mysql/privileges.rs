@@ -35,7 +35,18 @@ pub(super) async fn current(
     };
     for &privilege in asked {
         if privilege.action == "DROP" {
-            let is_held = may_drop(store, &mut connection, privilege.table).await?;
+            // A grant on the whole database also matches a table that is missing.
+            let read = probe(
+                store,
+                &mut connection,
+                Privilege {
+                    action: "SELECT",
+                    ..privilege
+                },
+            )
+            .await;
+            let is_missing = read.is_err_and(|error| super::super::is_missing_table(&error));
+            let is_held = !is_missing && may_drop(store, &mut connection, privilege.table).await?;
             found.held.extend(is_held.then_some(privilege));
             continue;
         }
