@@ -23,8 +23,8 @@ const MYSQL: (u32, u32, u32) = (8, 0, 21);
 /// The first MySQL version that can compare text byte for byte. Released builds start on it, so it only gets a warning.
 const TOLERATED_MYSQL: (u32, u32, u32) = (8, 0, 17);
 
-/// The minimum `wait_timeout` in seconds, which is also the servers' default. A relay's session can be idle for as long as nothing
-/// is published, and a shorter timeout would end it.
+/// The minimum `wait_timeout` in seconds, which is also the servers' default. It applies wherever [`MYSQL_IDLE`] does not, so that
+/// idle sessions stay open.
 const IDLE: u32 = 28_800;
 
 /// MySQL has no timeout for idle transactions, so only `wait_timeout` frees the rows that a lost relay has locked. It is the statement's
