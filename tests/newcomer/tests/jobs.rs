@@ -104,7 +104,7 @@ fn another_clone_resumes_from_the_jobs_that_passed_on_committed_files() {
     assert_eq!(Vec::from_iter(run(&copy, script)), ["editor", "packages"]);
     run(
         &copy,
-        "echo >>scripts/kafka; ! scripts/test --full --status kafka",
+        "echo true >>scripts/kafka; ! scripts/test --full --status kafka",
     );
 }
 
