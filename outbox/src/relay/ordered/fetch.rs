@@ -93,7 +93,7 @@ impl LaneHolder<'_> {
             return Ok(round.or_at(blocked_keys.next));
         }
         if holding.claimed_by == ClaimedBy::Single {
-            // The lanes and the keys have to take turns at the room.
+            // A key has become due, and only the topic's own turn alternates between lanes and keys.
             holding.claimed_by = ClaimedBy::OwnTurn;
         }
         let probes = holding.due.is_empty()

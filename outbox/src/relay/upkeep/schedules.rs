@@ -127,7 +127,7 @@ impl Publisher<'_> {
         let mut last = ticks.of(&scheduled.id).unwrap_or(now);
         if last > now.plus(CLOCK_TOLERANCE) {
             return Err(Error::config(format!(
-                "the schedule of `{topic}` has stopped, because its last tick is in the future; if the database's clock is right now, \
+                "the schedule of `{topic}` has stopped, because its last tick is in the future; if the database's clock is correct, \
                  delete the topic's rows in `outbox_schedules`"
             )));
         }

@@ -20,7 +20,7 @@ use crate::{
     sorted::VecSet,
 };
 
-/// How a group's claim has ended. The greater of two outcomes is that of both.
+/// How a group's claim has ended. If it has several statements, the greatest outcome counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     /// There is nothing to do until rows arrive or room becomes free.

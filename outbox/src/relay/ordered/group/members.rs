@@ -67,7 +67,8 @@ impl<'r> LaneHolder<'r> {
             && !served.availability.is_unavailable()
     }
 
-    /// The same without a merge. That statement does not report why it leaves rows behind, so the last probe must have found no reason.
+    /// Whether the group may claim this topic without a merge. Such a claim does not report why it leaves rows behind, so the last probe
+    /// must have found nothing unusual.
     pub(super) fn may_skip_probe(&self, topic: usize) -> bool {
         let holding = &self.topics[topic];
         self.is_ready(topic)
