@@ -144,11 +144,7 @@ async fn memberships_of_public_roles_are_errors(_: Db) {
 
 async fn the_privilege_to_truncate_is_reported(db: Db) {
     let role = granted(&db, "relay").await;
-    let privilege = if db.url().starts_with("mysql") {
-        "DROP"
-    } else {
-        "TRUNCATE"
-    };
+    let privilege = db.pick("TRUNCATE", "DROP", "");
     db.execute(&format!(
         "GRANT {privilege} ON outbox_journal TO {}",
         role.grantee
