@@ -20,8 +20,9 @@ use crate::{
 /// Upper limit on the index entries in a span of several routes.
 const SPAN_ROWS: u64 = 30_000;
 
-/// Reading this many index entries costs about as much as the statements for a single route.
-const ROUTE_ROWS: u64 = 2_000;
+/// This many index entries in a span cost about as much as the statements for a single route. Each entry is read three times: to find the
+/// span's end, to list its routes, and by the caller's statement.
+const ROUTE_ROWS: u64 = 250;
 
 /// A part of the index.
 pub(super) enum Span {

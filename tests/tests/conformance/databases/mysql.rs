@@ -32,6 +32,7 @@ on_every_database! {
         a_publish_in_the_same_process_is_noticed,
         polling_cost_does_not_grow_with_unrelated_rows,
         claims_use_the_index_regardless_of_planner_statistics,
+        quick_statistics_do_not_read_the_backlogs_of_many_topics,
         dead_letters_can_be_searched_by_any_error_text,
     ]
 }
@@ -477,6 +478,23 @@ async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
             "{scanned} rows were read one after the other by a drain of {messages}"
         );
     }
+}
+
+async fn quick_statistics_do_not_read_the_backlogs_of_many_topics(_: Db) {
+    let server = Server::mariadb(&[]);
+    let db = Db::on(&server).await;
+    // With fewer topics, `quick` would count again with a higher limit.
+    db.execute(&format!(
+        "INSERT INTO outbox (topic, payload) SELECT CONCAT('topic-', number % 260), '{{}}' FROM {}",
+        db.numbers(130_000)
+    ))
+    .await;
+    let before = status(&db, "HANDLER_READ_NEXT").await;
+    let stats = each!(db, pool => db.outbox().stats(pool).quick().await).expect("counts");
+    let read = status(&db, "HANDLER_READ_NEXT").await - before;
+    let due = Vec::from_iter(stats.routes.iter().map(|route| route.due));
+    assert_eq!(due, [100; 260]);
+    assert!(read < 130_000, "{read} index entries were read");
 }
 
 async fn dead_letters_can_be_searched_by_any_error_text(db: Db) {
