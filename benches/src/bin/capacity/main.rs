@@ -13,7 +13,7 @@ const USAGE: &str = "usage: capacity measure [ROUNDS]; or capacity plan [HANDLER
     with numbers above zero";
 
 /// The arguments of `plan`; the last four are what `measure` prints on the machine of the manual's page.
-const DEFAULTS: [f64; 7] = [20.0, 512.0, 32.0, 342.2, 47.0, 6.5, 377.5];
+const DEFAULTS: [f64; 7] = [20.0, 512.0, 32.0, 335.4, 49.1, 9.2, 495.0];
 
 /// Of a server's processors, the outbox gets this part. Relays work at this part of what they could.
 const LOAD: f64 = 0.5;
