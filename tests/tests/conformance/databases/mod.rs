@@ -5,6 +5,7 @@ mod collations;
 mod deadlocks;
 mod isolation;
 mod mysql;
+mod mysql_cost;
 mod names;
 mod old_sqlite;
 mod plans;
