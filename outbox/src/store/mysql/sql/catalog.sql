@@ -1,6 +1,8 @@
 -- name: exposures
 -- Binds the outbox's schema twice. Returns the grantee, the database and the table of the grants to anonymous accounts and to MariaDB's
 -- PUBLIC. The database of a grant can be a pattern. Only an account that can read the database `mysql` sees the grants of others.
+-- The limit stops MySQL from copying the outer condition into the union. It would print the quotes with backslashes, and then fail to
+-- parse them in a session with NO_BACKSLASH_ESCAPES.
 SELECT DISTINCT CAST(grantee AS CHAR), CAST(table_schema AS CHAR), CAST(table_name AS CHAR) FROM (
     SELECT grantee, privilege_type, table_schema, table_name FROM information_schema.table_privileges
     WHERE CAST(table_schema AS BINARY) = CAST(IFNULL(?, DATABASE()) AS BINARY)
@@ -9,6 +11,7 @@ SELECT DISTINCT CAST(grantee AS CHAR), CAST(table_schema AS CHAR), CAST(table_na
     WHERE CAST(IFNULL(?, DATABASE()) AS BINARY) LIKE CAST(table_schema AS BINARY)
     UNION ALL
     SELECT grantee, privilege_type, NULL, NULL FROM information_schema.user_privileges
+    LIMIT 18446744073709551615
 ) AS granted
 WHERE (grantee LIKE '''''@%' OR grantee = '''PUBLIC''@''''')
     AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'ALTER', 'DROP', 'TRIGGER')
@@ -16,6 +19,7 @@ ORDER BY 1, 2, 3;
 
 -- name: may_drop
 -- Binds the outbox's schema, a table, and the schema again. The catalog quotes the user and the host, and CURRENT_USER() does not.
+-- `exposures` explains the inner limit.
 SELECT 1 FROM (
     SELECT grantee, privilege_type FROM information_schema.table_privileges
     WHERE CAST(table_schema AS BINARY) = CAST(IFNULL(?, DATABASE()) AS BINARY) AND CAST(table_name AS BINARY) = CAST(? AS BINARY)
@@ -24,6 +28,7 @@ SELECT 1 FROM (
     WHERE CAST(IFNULL(?, DATABASE()) AS BINARY) LIKE CAST(table_schema AS BINARY)
     UNION ALL
     SELECT grantee, privilege_type FROM information_schema.user_privileges
+    LIMIT 18446744073709551615
 ) AS granted
 WHERE privilege_type = 'DROP' AND CAST(REPLACE(grantee, '''', '') AS BINARY) = CAST(REPLACE(CURRENT_USER(), '''', '') AS BINARY)
 LIMIT 1;
