@@ -145,6 +145,7 @@ struct LaneHolder<'r> {
     apart_until: Instant,
     /// The keys whose messages are queued for delivery.
     keys: Arc<Workers<KeyDelivery>>,
+    /// The time from which the interval to the next renewal counts.
     renewed_at: Instant,
     /// When the relay last checked for free lanes and blocked keys.
     polled_at: Option<Instant>,

@@ -5,10 +5,11 @@ use std::{
     time::Instant,
 };
 
-use outbox::HandlerError;
+use outbox::{HandlerError, Relay, sink::Forwards};
 use outbox_tests::{
     Db, Server,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
+    broker::Broker,
     each, eventually, on_every_database, relay,
     wait::{HARDLY_EVER, LONG, millis, secs},
 };
@@ -25,7 +26,7 @@ on_every_database! {
         lanes_are_kept_while_many_topics_are_restored,
     ],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, a_message_committed_late_keeps_its_order],
-    direct: [a_message_of_the_newest_open_transaction_keeps_its_order],
+    direct: [a_message_of_the_newest_open_transaction_keeps_its_order, slow_renewals_leave_time_for_claims],
 }
 
 async fn two_relays_share_the_lanes(db: Db) {
@@ -98,6 +99,35 @@ async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 2);
     assert_eq!(db.scalar(&held).await, 0);
+}
+
+/// Each renewal takes longer than the default interval between two renewals, as on an overloaded server.
+async fn slow_renewals_leave_time_for_claims(db: Db) {
+    const TOPICS: u64 = 20;
+    let forwards = (1..=TOPICS).try_fold(Forwards::new(), |forwards, n| {
+        forwards.ordered(&format!("lab.t{n}"), 1..=1, Broker::willing(1))
+    });
+    let builder = each!(db, pool => Relay::forwarding(pool, forwards.expect("new topics")));
+    let relay = builder.outbox(&db.outbox()).build().await;
+    let relay = relay.expect("starts").spawn();
+    let deliver_to_each_topic = async || {
+        db.execute(&format!(
+            "INSERT INTO outbox (topic, key, payload) SELECT 'lab.t' || n, 'k', '1' FROM generate_series(1, {TOPICS}) AS n"
+        ))
+        .await;
+        eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    };
+    deliver_to_each_topic().await;
+    db.execute(
+        "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3.5); RETURN NEW; END $$; \
+         CREATE TRIGGER linger BEFORE UPDATE ON outbox_lanes FOR EACH ROW \
+         WHEN (NEW.topic = 'lab.t1' AND NEW.lane = 1 AND NEW.held_until > OLD.held_until) EXECUTE FUNCTION linger()",
+    )
+    .await;
+    let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
+    eventually(LONG, || db.scalar(sleeping), |sessions| *sessions == 1).await;
+    deliver_to_each_topic().await;
+    assert_eq!(relay.shutdown().await.expect("stops").delivered, 2 * TOPICS);
 }
 
 async fn lanes_and_blocked_keys_are_checked_between_infrequent_polls(db: Db) {
