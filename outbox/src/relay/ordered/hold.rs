@@ -50,10 +50,11 @@ impl LaneHolder<'_> {
         self.renewed_at = Instant::now();
         let lanes = self.ours();
         let Some(error) = self.keep(&lanes).await? else {
-            // A slow renewal would be due again before each topic's turn. Leave a sixth of the hold for claims, but start the next
-            // renewal while a third of it remains.
-            let delay = self.renewed_at.elapsed().saturating_sub(self.hold / 6);
-            self.renewed_at += delay.min(self.hold / 3);
+            // A slow renewal would be due again before each topic's turn. Leave a sixth of the hold for claims, but at most
+            // half of what remains of it.
+            let took = self.renewed_at.elapsed();
+            let for_claims = (self.hold / 6).min(self.hold.saturating_sub(took) / 2);
+            self.renewed_at += (took + for_claims).saturating_sub(self.hold / 3);
             self.locked_since = None;
             return Ok(());
         };

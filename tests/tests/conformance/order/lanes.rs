@@ -101,7 +101,7 @@ async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
     assert_eq!(db.scalar(&held).await, 0);
 }
 
-/// Each renewal takes longer than the default interval between two renewals, as on an overloaded server.
+/// Each renewal takes seven of the ten seconds that a hold lasts by default, as on an overloaded server.
 async fn slow_renewals_leave_time_for_claims(db: Db) {
     const TOPICS: u64 = 20;
     let forwards = (1..=TOPICS).try_fold(Forwards::new(), |forwards, n| {
@@ -115,11 +115,11 @@ async fn slow_renewals_leave_time_for_claims(db: Db) {
             "INSERT INTO outbox (topic, key, payload) SELECT 'lab.t' || n, 'k', '1' FROM generate_series(1, {TOPICS}) AS n"
         ))
         .await;
-        eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+        eventually(2 * LONG, || db.count("1 = 1"), |left| *left == 0).await;
     };
     deliver_to_each_topic().await;
     db.execute(
-        "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3.5); RETURN NEW; END $$; \
+        "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(7); RETURN NEW; END $$; \
          CREATE TRIGGER linger BEFORE UPDATE ON outbox_lanes FOR EACH ROW \
          WHEN (NEW.topic = 'lab.t1' AND NEW.lane = 1 AND NEW.held_until > OLD.held_until) EXECUTE FUNCTION linger()",
     )
