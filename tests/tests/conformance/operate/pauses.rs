@@ -104,8 +104,11 @@ async fn an_expired_lease_of_a_paused_topic_is_not_reclaimed(db: Db) {
     pause(&db, TASK, None).await;
     let recorder = Recorder::succeeding();
     let id = insert_expired(&db, "expired").await;
+    // A row with more unsettled attempts would wait for an isolated run, with or without a pause.
+    db.execute("UPDATE outbox SET unsettled = 1").await;
     let before = row(&db, id).await;
-    let relay = relay!(db, TASKS, recorder).spawn();
+    let relay = relay!(db, ALL, recorder).spawn();
+    delivered(&db, db.publish(&errand()).await.id).await;
     some_polls().await;
     assert_eq!(row(&db, id).await, before);
     resume(&db, TASK).await;

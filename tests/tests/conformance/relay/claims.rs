@@ -305,6 +305,9 @@ async fn the_earliest_due_are_claimed_first_and_started_in_order(db: Db) {
 }
 
 async fn a_relay_claims_only_the_topics_it_serves(db: Db) {
+    // This row is the oldest, so even a claim of one row would find it.
+    db.execute("INSERT INTO outbox (topic, payload) VALUES ('nobodys', '{}')")
+        .await;
     let task = db.publish(&Task::named("of one service")).await.id;
     let errand = db
         .publish(&OtherTask {
@@ -313,8 +316,6 @@ async fn a_relay_claims_only_the_topics_it_serves(db: Db) {
         })
         .await
         .id;
-    db.execute("INSERT INTO outbox (topic, payload) VALUES ('nobodys', '{}')")
-        .await;
     let (tasks, errands) = (Recorder::succeeding(), Recorder::succeeding());
     let one = relay!(db, TASKS, tasks).spawn();
     let other = relay!(db, OTHER_TASKS, errands).spawn();
