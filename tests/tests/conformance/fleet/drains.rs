@@ -2,7 +2,7 @@
 
 use outbox_tests::{
     Db, Recorder, on_every_database, relay,
-    wait::{LONG, within},
+    wait::{LONG, secs, within},
 };
 
 use super::service::{ROUTER, publish_to_each};
@@ -20,9 +20,15 @@ async fn a_refused_ordered_row_does_not_keep_a_drain_from_other_topics(db: Db) {
 }
 
 async fn drains_all_but(db: &Db, topic: &str) {
-    let relay = relay!(db, ROUTER, Recorder::succeeding());
-    publish_to_each(db, "a", async |_| {}).await;
-    // The refusal then comes long before the lanes of the last topic are ready.
+    // The refusal comes while later messages of the key still wait for this handler.
+    let slow = Recorder::new(|_| async {
+        tokio::time::sleep(secs(1)).await;
+        Ok(())
+    });
+    let relay = relay!(db, ROUTER, slow);
+    for _ in 0..3 {
+        publish_to_each(db, "a", async |_| {}).await;
+    }
     db.execute(&format!(
         "DELETE FROM outbox WHERE topic NOT IN ('{topic}', 'ordered.7')"
     ))
