@@ -11,7 +11,11 @@ use super::{
     process::{Network, Settings},
     service::{FEATURES, ORDERED, PLAIN},
 };
-use crate::relay::support::locked;
+use crate::{
+    relay::support::locked,
+    row::{lane::LaneKey, route::Queue},
+    store::Notification,
+};
 
 /// Single relays, each at a random point between its polls.
 fn idle_relays() -> impl Iterator<Item = Fleet> {
@@ -124,5 +128,36 @@ fn a_message_waits_at_most_two_seconds_for_frozen_relays() {
             !locked(&it.checker).callers(message).is_empty()
         });
         fleet.wait(millis(below(1_500)));
+    }
+}
+
+/// The long call keeps the first relay in its grace period, so that no change of the register wakes the second.
+#[test]
+fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
+    RANDOM.set(Some(first_seed()));
+    let (queue, lane) = (
+        Queue::published(ORDERED.name),
+        LaneKey::of(Some("short")).lane(),
+    );
+    let holds = |fleet: &Fleet, relay: usize| {
+        locked(&fleet.table).holds(fleet.processes[relay].run.id, queue, lane, None)
+    };
+    for _ in 0..10 {
+        let mut settings = Settings::usual(vec![ORDERED], true);
+        (settings.poll_interval, settings.grace) = (millis(600_000), millis(30_000));
+        let (mut fleet, short) = (Fleet::new(settings, 1), millis(2_000 + below(4_000)));
+        fleet.publish(ORDERED, "short", Kind::Healthy, short);
+        fleet.publish(ORDERED, "long", Kind::Healthy, millis(20_000));
+        fleet.within(millis(5_000), |it| locked(&it.checker).calls.len() == 2);
+        fleet.start();
+        fleet.processes[0].run.stop.cancel();
+        fleet.wait(short - 3 * STEP);
+        assert!(holds(&fleet, 0));
+
+        fleet.processes[1].is_frozen = true;
+        locked(&fleet.table).notifications.push(Notification::Lost);
+        fleet.within(millis(1_000), |it| !holds(it, 0));
+        fleet.processes[1].is_frozen = false;
+        fleet.within(3 * STEP, |it| holds(it, 1));
     }
 }

@@ -164,8 +164,8 @@ impl ListenerTask<'_> {
             Ok(Err(error)) => return Err(lost(error)),
             Err(_) => return Err(Ended::Unheard),
         }
-        // Poll for messages that were committed before the listener was ready.
-        self.run.wake.look();
+        // Poll for messages that were committed, and lanes that were released, before the listener was ready.
+        self.run.wake.asked();
         Ok(listener)
     }
 
