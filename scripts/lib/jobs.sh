@@ -127,8 +127,7 @@ run_tests() {
 # Runs the modules of the conformance suite in which a size depends on the tier.
 at_full_size() {
     local modules part='test(/^(combinations|order|relay::against_reference|databases::deadlocks)::/)'
-    # The test of migrations has one size, and runs in the database's own job. Beside a million inserts, its migrators would time out.
-    [[ $1 == random ]] || part="not ($part | test(::a_migration_interrupted_at_any_point_))"
+    [[ $1 == random ]] || part="not $part"
     modules=$(cd tests/tests/conformance && git grep --untracked -lE 'scaled\(|OUTBOX_TEST_FULL' | sed 's/\.rs$//; s#/#::#g' | paste -sd '|')
     export OUTBOX_TEST_FULL=1
     storage=disk prepare "${@:3}"
@@ -218,12 +217,15 @@ job_frameworks() {
 }
 
 job_released() {
-    local generated='test(/^generate::rows::[a-z]+::/)'
+    local release generated='test(/^generate::rows::[a-z]+::/)'
     prepare
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     start_kafka
-    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/30b6ab5 run_tests "$released_tests | $generated"
-    ((${#filters[@]})) || OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/fbb09a8 run_tests "$generated"
+    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/latest run_tests "$released_tests | $generated"
+    ((!${#filters[@]})) || return 0
+    for release in fbb09a8 30b6ab5; do
+        OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/$release run_tests "$generated"
+    done
 }
 
 job_other() {

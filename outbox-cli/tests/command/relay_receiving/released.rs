@@ -17,7 +17,11 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_relay_and_a_current_one_recognize_each_others_positions() {
-    tokio::join!(take_turns_with("fbb09a8"), take_turns_with("30b6ab5"));
+    tokio::join!(
+        take_turns_with("fbb09a8"),
+        take_turns_with("30b6ab5"),
+        take_turns_with("latest")
+    );
 }
 
 async fn take_turns_with(release: &str) {

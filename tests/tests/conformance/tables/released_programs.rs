@@ -40,10 +40,12 @@ on_every_database! {
         a_released_relay_delivers_after_the_way_back,
         a_released_relay_of_format_12_continues_after_the_upgrade,
         a_released_relay_of_format_13_continues_after_the_upgrade,
+        the_latest_released_relay_continues_after_the_upgrade,
     ],
     servers: [
         a_released_relay_of_format_12_shares_a_fleet_with_current_ones,
         a_released_relay_of_format_13_shares_a_fleet_with_current_ones,
+        the_latest_released_relay_shares_a_fleet_with_current_ones,
     ],
 }
 
@@ -51,6 +53,8 @@ const FORMAT_2: &str = "340e23e";
 const FORMAT_6: &str = "d47032a";
 const FORMAT_12: &str = "fbb09a8";
 const FORMAT_13: &str = "30b6ab5";
+/// The release that `scripts/lib/releases.sh` names.
+const LATEST: &str = "latest";
 /// The releases that cannot use the current tables.
 const RELEASES: [&str; 2] = [FORMAT_2, FORMAT_6];
 
@@ -393,6 +397,10 @@ async fn a_released_relay_of_format_13_continues_after_the_upgrade(db: Db) {
     continues_after_the_upgrade(Service::with_tables(FORMAT_13, &db).await).await;
 }
 
+async fn the_latest_released_relay_continues_after_the_upgrade(db: Db) {
+    continues_after_the_upgrade(Service::with_tables(LATEST, &db).await).await;
+}
+
 async fn continues_after_the_upgrade((mut old, db): (Service, Db)) {
     old.expect("relay polling", "running").await;
     upgrade(&db).await;
@@ -416,6 +424,10 @@ async fn a_released_relay_of_format_12_shares_a_fleet_with_current_ones(db: Db) 
 
 async fn a_released_relay_of_format_13_shares_a_fleet_with_current_ones(db: Db) {
     shares_a_fleet(FORMAT_13, db).await;
+}
+
+async fn the_latest_released_relay_shares_a_fleet_with_current_ones(db: Db) {
+    shares_a_fleet(LATEST, db).await;
 }
 
 async fn shares_a_fleet(release: &str, db: Db) {
