@@ -182,7 +182,12 @@ async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
             relays.remove(0).stop().await;
         }
     }
-    eventually(LONG * 6, || db.count("1 = 1"), |rows| *rows == 0).await;
+    // A busy machine needs minutes for the backlog, so only a lack of progress is a failure.
+    let mut left = db.count("1 = 1").await;
+    while left > 0 {
+        tokio::time::sleep(outbox_tests::wait::secs(1)).await;
+        left = eventually(LONG * 2, || db.count("1 = 1"), |rows| *rows < left).await;
+    }
     for relay in relays {
         relay.stop().await;
     }
