@@ -237,7 +237,9 @@ async fn until_the_outage(
     calls.lock().expect("not poisoned").push(change.number);
     if (change.number, delivery.attempt()) == (1, 1) {
         gate.pass().await;
-        proxy.refuse();
+        // A closed connection could restart the lane before the second message has begun.
+        proxy.refuse_new();
+        proxy.swallow();
     }
 }
 
@@ -256,9 +258,11 @@ async fn a_message_whose_settle_is_lost_is_not_redelivered_after_its_successor(d
     // The second message's lease expires later than the first message's.
     tokio::time::sleep(millis(2_600)).await;
     change(&db, &["a"], 2..=2).await;
-    eventually(LONG, || in_hand(&db), |changes| *changes == 2).await;
+    // The table shows a claim before its reply has passed the proxy.
+    eventually(LONG, async || relay.counts().claimed, |rows| *rows >= 2).await;
     gate.open();
     eventually(LONG, count, |calls| *calls == 2).await;
+    proxy.cut();
     // The outage ends after the first lease has expired and before the second one does.
     tokio::time::sleep(millis(3_800)).await;
     proxy.admit();
