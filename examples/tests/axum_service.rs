@@ -97,8 +97,9 @@ fn a_request_is_answered_delivered_and_the_service_stops_on_sigterm() {
         "{confirmed}"
     );
 
-    let killed = Command::new("kill")
-        .args(["-TERM", &service.process.id().to_string()])
+    // The shell's builtin, because the `kill` program is not installed on every machine.
+    let killed = Command::new("/bin/sh")
+        .args(["-c", &format!("kill -TERM {}", service.process.id())])
         .status();
     assert!(killed.expect("`kill` runs").success());
     assert_eq!(line(&mut service.printed), "stopped; messages delivered: 1");

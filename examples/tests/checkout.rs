@@ -65,6 +65,7 @@ mod postgres {
 ";
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs a server; run scripts/test"]
     async fn orders_finish_and_the_money_balances_without_a_failed_attempt() {
         let url = std::env::var("OUTBOX_TEST_POSTGRES")
             .expect("OUTBOX_TEST_POSTGRES is not set; run ./scripts/test, which starts a server");

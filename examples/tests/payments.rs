@@ -33,6 +33,7 @@ mod postgres {
     use super::{payments, text};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs a server; run scripts/test"]
     async fn the_books_balance_after_a_crash() {
         let url = std::env::var("OUTBOX_TEST_POSTGRES")
             .expect("OUTBOX_TEST_POSTGRES names no server; run ./scripts/test, which starts one");

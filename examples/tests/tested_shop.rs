@@ -4,6 +4,7 @@ mod support;
 
 mod postgres {
     #[test]
+    #[ignore = "needs a server; run scripts/test"]
     fn both_faults_are_reported_and_the_correction_passes() {
         let mut command = std::process::Command::new(crate::support::example("tested-shop"));
         let output = command

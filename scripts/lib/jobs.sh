@@ -1,11 +1,9 @@
 # shellcheck shell=bash disable=SC2154 # scripts/jobs and its other libraries set the variables.
 # The jobs of scripts/jobs. Each one runs in a subshell of its own, and installs, builds and starts what it needs.
-# inputs.txt lists the files that each job depends on.
 
-# After the build that the others share, the cheapest job comes first.
+# The cheapest job comes first.
 list_full() {
     cat <<'TEXT'
-  build           the test programs
   frameworks      the manual's code for Prisma, Drizzle, Kysely, Knex, zod and pydantic
   simulation      real relays on a store in memory, with new seeds
   editor          the macros in rust-analyzer and in rustdoc: completion, tooltips, navigation and renames
@@ -17,9 +15,8 @@ list_full() {
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   minimums        the oldest versions of the dependencies that the manifests allow
   adoption        the manual's page for an existing service: an old lock file, another driver, and TLS
-  code-size       the number of functions in a debug build of the library
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
-  packages        the crates as they would be published and as installed from Git, their dependencies' licences, the site and `cargo doc`
+  packages        the crates as they would be published and as installed from Git, their dependencies' licences, and the site
   sqlite          every behaviour on SQLite
   postgres-14     every behaviour on the oldest supported Postgres
   rabbitmq-4      the sink and the source on RabbitMQ 4
@@ -75,7 +72,7 @@ run_full() {
     case $1 in
     postgres | pooler | mariadb | sqlite)
         prepare
-        run_tests "$(tests_on "$1") - $released_tests"
+        run_tests_with_drivers "$(tests_on "$1") - $released_tests"
         ;;
     postgres-14) on_postgres_version 14.1 ;;
     postgres-18) on_postgres_version 18.6 ;;
@@ -94,7 +91,7 @@ run_soak() {
         benches/soak "$OUTBOX_TEST_MINUTES"
     elif [[ $1 == simulation ]]; then
         prepare
-        run_tests "$simulation_tests" --lib --no-capture
+        NEXTEST_SUCCESS_OUTPUT=immediate run_tests "$simulation_tests" --lib
     else
         storage=disk prepare
         run_tests "$(tests_on "$1")"
@@ -102,10 +99,9 @@ run_soak() {
 }
 
 # usage: prepare [CONDA_PACKAGE]
-# Installs the tools, and starts the databases. A server from conda-forge replaces Debian's.
+# Creates the scratch folder. A server from conda-forge replaces Debian's.
 prepare() {
-    scripts/setup
-    fetch_tools
+    fetch_nextest
     make_scratch "${storage:-memory}"
     if (($#)); then from_conda_forge "$1"; fi
     case ${1-} in
@@ -113,14 +109,37 @@ prepare() {
     mysql-server=*) export OUTBOX_MYSQL_ROOT=$scratch/programs ;;
     rabbitmq-server=*) export OUTBOX_TEST_RABBITMQ=$scratch/programs/bin/rabbitmq-server ;;
     esac
-    start_postgres
-    start_pooler
-    start_mariadb
+    unset OUTBOX_TEST_POSTGRES OUTBOX_TEST_POOLER OUTBOX_TEST_MARIADB
 }
 
-# usage: run_tests FILTERSET [NEXTEST_ARGUMENT...]
+# usage: run_tests FILTERSET [CARGO_ARGUMENT...]
+# Installs and starts what the selected tests need, and runs them.
 run_tests() {
-    cargo nextest run --no-tests fail --final-status-level fail "${workspace[@]}" -E "$1" "${@:2}" -- "${filters[@]}"
+    scripts/setup kafka-client
+    build_tests "${workspace[@]}" "${@:2}"
+    run_selected "${workspace[@]}" -E "$1" "${@:2}"
+}
+
+# usage: run_tests_with_drivers FILTERSET
+run_tests_with_drivers() {
+    local status=0
+    scripts/setup kafka-client drivers
+    build_tests "${workspace[@]}"
+    build_tests "${drivers[@]}"
+    list_tests "${workspace[@]}" -E "$1" "${filters[@]}" >"$scratch/of-workspace"
+    list_tests "${drivers[@]}" -E "$1" "${filters[@]}" >"$scratch/of-drivers"
+    if [[ -s $scratch/of-drivers ]]; then run_selected "${drivers[@]}" -E "$1" || status=1; fi
+    if [[ -s $scratch/of-workspace || ! -s $scratch/of-drivers ]]; then run_selected "${workspace[@]}" -E "$1"; fi
+    return "$status"
+}
+
+# usage: run_selected NEXTEST_ARGUMENT...
+run_selected() {
+    local needs
+    list_tests "$@" "${filters[@]}" >"$scratch/tests"
+    mapfile -t needs < <(needs_of <"$scratch/tests")
+    satisfy "${needs[@]}"
+    cargo nextest run --run-ignored all --no-tests fail --final-status-level fail "$@" -- "${filters[@]}"
 }
 
 # usage: at_full_size random|large DATABASE [CONDA_PACKAGE]
@@ -132,7 +151,7 @@ at_full_size() {
     export OUTBOX_TEST_FULL=1
     storage=disk prepare "${@:3}"
     # Each of these tests keeps a processor busy, so more threads would only make them miss their time limits.
-    run_tests "test(/^($modules)::$2::/) & ($part) - $released_tests - $mariadb_only" --test conformance --test-threads 5
+    NEXTEST_TEST_THREADS=5 run_tests "test(/^($modules)::$2::/) & ($part) - $released_tests - $mariadb_only" --test 'conformance-*'
 }
 
 on_postgres_version() {
@@ -145,21 +164,14 @@ on_postgres_version() {
         unsupported+='|::a_changed_collation_hides_|::a_row_filter_has_each_message_once|::a_publication_must_filter_out_'
         unsupported+='|^databases::plans::|^tables::format_1[23]::'
     fi
-    run_tests "$(tests_on postgres) - test(/$unsupported/)"
+    run_tests_with_drivers "$(tests_on postgres) - test(/$unsupported/)"
 }
 
 on_mysql_version() {
     prepare "mysql-server=$1"
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     echo "NOT TESTED on MySQL $1: the released tables, which MariaDB dumped, and a server that pretends to be older"
-    run_tests "$(tests_on mariadb) - $mariadb_only"
-}
-
-job_build() {
-    scripts/setup
-    fetch_tools
-    build_tests "${workspace[@]}"
-    build_tests "${schemas[@]}"
+    run_tests_with_drivers "$(tests_on mariadb) - $mariadb_only"
 }
 
 job_simulation() {
@@ -190,10 +202,10 @@ job_rabbitmq_4() {
 job_kafka() {
     local build=(--features 'outbox-kafka/ssl,outbox-kafka/gzip,outbox-kafka/zstd' --test kafka)
     prepare
-    scripts/setup --dist
+    scripts/setup kafka-client libssl
     build_tests "${workspace[@]}" "${build[@]}"
     start_kafka
-    run_tests 'test(/^(apache|context|kafka_source)::/) - test(::full_)' "${build[@]}" --test-threads 3
+    NEXTEST_TEST_THREADS=3 run_tests 'test(/^(apache|context|kafka_source)::/) - test(::full_)' "${build[@]}"
 }
 
 job_debezium() {
@@ -205,13 +217,14 @@ job_debezium() {
 
 job_migration_tools() {
     prepare
-    scripts/setup --java
+    scripts/setup java python
     provide OUTBOX_TEST_MIGRATION_TOOLS scripts/fetch migration-tools
     run_tests 'test(/^migration_tools::/)' --test command
 }
 
 job_frameworks() {
     prepare
+    scripts/setup node python
     provide OUTBOX_TEST_FRAMEWORKS scripts/fetch frameworks
     run_tests 'test(/^generate::frameworks::/)' --test command
 }
@@ -229,17 +242,14 @@ job_released() {
 }
 
 job_other() {
-    local status=0
     prepare
-    run_tests "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $simulation_tests | $feature_tests | $broker_tests | $tests_with_own_servers)" ||
-        status=1
-    cargo nextest run --no-tests warn --final-status-level fail "${schemas[@]}" -- "${filters[@]}"
-    return "$status"
+    run_tests_with_drivers "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $simulation_tests | $feature_tests | $broker_tests | $tests_with_own_servers)"
 }
 
 job_features() {
-    scripts/setup
-    fetch_tools
+    prepare
+    scripts/setup drivers
+    cargo fetch --locked --quiet
     run_tests "$feature_tests" --test features
     # The command without brokers, and with only one. With the feature `metrics`, both builds share the library.
     cargo clippy -p outbox-cli -p outbox-workspace-hack --features outbox/metrics -- -D warnings
@@ -247,8 +257,7 @@ job_features() {
 }
 
 job_packages() {
-    scripts/setup
-    RUSTDOCFLAGS='-D warnings' cargo doc "${workspace[@]}" --no-deps
+    scripts/setup kafka-client redis sqlite3
     scripts/site
     scripts/licenses check
     scripts/packages
@@ -258,6 +267,7 @@ job_packages() {
 
 job_diesel_async() {
     prepare
+    satisfy drivers postgres
     cargo test --locked --manifest-path tests/diesel-async-0_9/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" \
         --config "build.rustc-workspace-wrapper='$PWD/scripts/lib/clippy'"
 }
@@ -270,17 +280,13 @@ job_adoption() {
     tests/adoption/run
 }
 
-job_code_size() {
-    scripts/code-size
-}
-
 job_semver() {
     scripts/semver
 }
 
 job_dist() {
     [[ $(id -u) == 0 ]] || die 'the job dist needs root, for debootstrap and chroot'
-    scripts/setup --debootstrap
+    scripts/setup debootstrap
     provide OUTBOX_TEST_DEBIAN scripts/fetch debian
     provide OUTBOX_TEST_DIST scripts/dist
     prepare

@@ -31,22 +31,40 @@ files_with() {
     git grep --untracked -E -A 1 '#\[(tokio::)?test' -- '*/src/*.rs' | sed -nE "/^[^:]*$1[^:]*\\.rs:|\\b($2) \\w*$1/ s/\\.rs[-:].*/.rs/p"
 }
 
-# Prints the test programs that can have a test whose path contains this filter: `--test=NAME`, `unit` for the unit tests of all
-# packages, `schemas` for the package tests/schemas, or `all`. It may print too many, but never too few.
+# Prints the test programs that can have a test whose path contains this filter, as `BUILD TARGET`. It may print too many, but never too
+# few. BUILD is `default` for the default members, `drivers`, or `workspace` for the other members. TARGET is `--test=NAME`, `unit` for
+# the unit tests, or `all`.
 programs_for() {
-    local word kinds found programs=all
+    local word kinds found is_first=1 programs=$'drivers all\nworkspace all'
     for word in ${1//:/ }; do
         # Macros generate the modules of the databases, and nearly every program has a module `tests`.
         if [[ ! $word =~ ^[[:alnum:]_]+$ || 'postgres pooler mariadb sqlite tests' == *"$word"* ]]; then continue; fi
         if [[ $1 == *"$word::"* ]]; then kinds=mod; else kinds='mod|fn'; fi
-        found=$(files_with "$word" "$kinds" | sed -nE '
-            \#^(ui-tests/(fail|pass)|benches/peers)/#d
-            s#^tests/schemas/.*#schemas#p; t
-            s#^examples/.*#all#p; t
-            s#^(.*/)?src/.*#unit#p; t
-            s#^.*/tests/([^/.]+).*#--test=\1#p' | sort -u)
-        if grep -qx all <<<"$found"; then continue; fi
-        if [[ $programs == all ]]; then programs=$found; else programs=$(comm -12 <(echo "$programs") <(echo "$found")); fi
+        found=$(files_with "$word" "$kinds" | while read -r file; do program_of "$file"; done | sort -u)
+        if ((is_first)); then programs=$found; else programs=$(comm -12 <(echo "$programs") <(echo "$found")); fi
+        is_first=0
     done
     echo "$programs"
+}
+
+# usage: program_of FILE
+program_of() {
+    local build=workspace
+    case $1 in
+    ui-tests/fail/* | ui-tests/pass/* | benches/* | tests/diesel-async-*) return ;;
+    tests/drivers/*) build=drivers ;;
+    outbox/* | outbox-macros/* | examples/tests/* | ui-tests/tests/*) build=default ;;
+    tests/src/* | tests/tests/* | tests/newcomer/* | tests/repository/* | tests/schemas/*) build=default ;;
+    esac
+    if [[ $1 == examples/tests/* ]]; then
+        # Cargo builds the examples only for a run of all targets.
+        echo "$build all"
+    elif [[ $1 =~ ^tests/tests/conformance/(main_)?([^/.]+) ]]; then
+        # Each program has its name from one of its folders.
+        grep -l "^mod ${BASH_REMATCH[2]};" tests/tests/conformance/main_*.rs | sed -E "s/.*main_(.*)\.rs/$build --test=conformance-\1/"
+    elif [[ $1 == */src/* ]]; then
+        echo "$build unit"
+    elif [[ $1 =~ .*/tests/([^/.]+) ]]; then
+        echo "$build --test=${BASH_REMATCH[1]}"
+    fi
 }

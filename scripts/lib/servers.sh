@@ -61,7 +61,7 @@ start_mariadb() {
 }
 
 start_kafka() {
-    scripts/setup --java
+    scripts/setup java tls
     OUTBOX_TEST_KAFKA=$(scripts/kafka start "$scratch/kafka")
     export OUTBOX_TEST_KAFKA OUTBOX_TEST_KAFKA_FOLDER=$scratch/kafka
     echo "$(grep -om 1 'Kafka version: .*' "$scratch/kafka/1.log"), at $OUTBOX_TEST_KAFKA"

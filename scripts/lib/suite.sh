@@ -1,20 +1,12 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # scripts/test and scripts/jobs read the variables.
 # The builds and the tools that scripts/test and scripts/jobs share.
 
-# Always the same packages, because for other packages cargo would build the dependencies again with other features.
-workspace=(--workspace --exclude outbox-schema-tests --features outbox-cli/brokers)
-# The feature `schema` requires a schema file for every message of a build, so the tests of that feature are built separately.
-schemas=(-p outbox-schema-tests)
+# Cargo builds a package again for each set of features, so the scripts use only these two selections of packages. The first one shares
+# its build with `cargo test`. The second one adds the library's remaining features: other drivers, and `schema`.
+workspace=(--workspace --exclude outbox-drivers-tests --features outbox-cli/brokers)
+drivers=(-p outbox-drivers-tests -p outbox-workspace-hack --features outbox/schema)
 
-build_with_clippy() {
-    local wrapper=(--config "build.rustc-workspace-wrapper='$PWD/scripts/lib/clippy'")
-    workspace+=("${wrapper[@]}") schemas+=("${wrapper[@]}")
-}
-
-# Debug information slows down every build. Set both variables to get backtraces with line numbers.
-build_without_debug_information() {
-    export RUST_BACKTRACE=${RUST_BACKTRACE:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
-}
+export RUST_BACKTRACE=${RUST_BACKTRACE:-0}
 
 # usage: provide VARIABLE COMMAND [ARGUMENT...]
 # Exports the command's output, unless the variable is already set.
@@ -24,13 +16,45 @@ provide() {
     export "$1=$value"
 }
 
-fetch_tools() {
+fetch_nextest() {
     # Cargo searches its own folder first unless the PATH lists it, and that folder may have an outdated cargo-nextest.
     PATH=$(scripts/fetch nextest):$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
-    provide OUTBOX_TEST_ASYNCAPI scripts/fetch asyncapi
-    provide OUTBOX_TEST_MINISTACK scripts/fetch ministack
-    provide OUTBOX_TEST_TANSU scripts/fetch tansu
-    provide OUTBOX_TEST_LANGUAGES scripts/fetch languages
+}
+
+# usage: list_tests NEXTEST_ARGUMENT...
+# Prints the program and the name of each selected test, including those that `cargo test` ignores.
+list_tests() {
+    cargo nextest list --cargo-quiet --message-format oneline --run-ignored all "$@"
+}
+
+# usage: satisfy NEED...
+# Installs, fetches and starts these needs of scripts/lib/needs.txt. A server is not started if its variable is already set.
+satisfy() {
+    local need packages=() wanted=" $* "
+    for need; do
+        case $need in
+        asyncapi) packages+=(node) ;;
+        ministack | tansu) packages+=(python) ;;
+        languages) packages+=(node python) ;;
+        *) packages+=("$need") ;;
+        esac
+    done
+    if (($#)); then scripts/setup "${packages[@]}"; fi
+    for need in asyncapi ministack tansu languages; do
+        if [[ $wanted == *" $need "* ]]; then provide "OUTBOX_TEST_${need^^}" scripts/fetch "$need"; fi
+    done
+    if [[ $wanted == *' postgres '* && -z ${OUTBOX_TEST_POSTGRES-} ]]; then start_postgres; fi
+    if [[ $wanted == *' pooler '* && -z ${OUTBOX_TEST_POOLER-} ]]; then start_pooler; fi
+    if [[ $wanted == *' mariadb '* && -z ${OUTBOX_TEST_MARIADB-} ]]; then start_mariadb; fi
+}
+
+# Reads the output of `list_tests`, and prints what those tests need.
+needs_of() {
+    local tests need pattern
+    tests=$(cat)
+    while read -r need pattern; do
+        if [[ $need == [a-z]* ]] && grep -qE "$pattern" <<<"$tests"; then echo "$need"; fi
+    done <scripts/lib/needs.txt | sort -u
 }
 
 # usage: build_tests CARGO_ARGUMENT...

@@ -15,6 +15,7 @@ pub mod forwarding;
 pub mod history;
 pub mod keys;
 pub mod log;
+pub mod metrics_recorder;
 pub mod orders;
 pub mod process;
 pub mod proxy;
@@ -24,6 +25,7 @@ pub mod rng;
 pub mod roles;
 pub mod server;
 pub mod sources;
+pub mod support;
 pub mod switchover;
 pub mod tables;
 pub mod team;
@@ -51,48 +53,61 @@ pub use self::{
 /// * `direct`: on Postgres, but not through the pooler. The list says why.
 ///
 /// A behaviour that is in no list is an unused function, which the compiler reports.
+///
+/// `cargo test` runs only the tests on SQLite, and reports the others as ignored. If a test on SQLite needs more than Rust, or takes long,
+/// put `#[ignore = "…"]` before its name. `scripts/test` and its jobs also run the ignored tests.
 #[macro_export]
 macro_rules! on_every_database {
-    ($($name:ident),+ $(,)?) => {
-        $crate::on_every_database! { all: [$($name),+] }
+    ($($(#[$on_sqlite:meta])? $name:ident),+ $(,)?) => {
+        $crate::on_every_database! { all: [$($(#[$on_sqlite])? $name),+] }
     };
     (
-        $(all: [$($all:ident),* $(,)?] $(,)?)?
-        $(unpooled: [$($unpooled:ident),* $(,)?] $(,)?)?
+        $(all: [$($(#[$all_on_sqlite:meta])? $all:ident),* $(,)?] $(,)?)?
+        $(unpooled: [$($(#[$unpooled_on_sqlite:meta])? $unpooled:ident),* $(,)?] $(,)?)?
         $(servers: [$($servers:ident),* $(,)?] $(,)?)?
         $(postgres: [$($postgres:ident),* $(,)?] $(,)?)?
         $(direct: [$($direct:ident),* $(,)?] $(,)?)?
         $(mariadb: [$($mariadb:ident),* $(,)?] $(,)?)?
-        $(sqlite: [$($sqlite:ident),* $(,)?] $(,)?)?
+        $(sqlite: [$($(#[$on_sqlite:meta])? $sqlite:ident),* $(,)?] $(,)?)?
     ) => {
         mod postgres {
             $crate::on_every_database! {
-                @tests postgres
+                @on_server postgres
                 [$($($all)*)? $($($unpooled)*)? $($($servers)*)? $($($postgres)*)? $($($direct)*)?]
             }
         }
 
         mod pooler {
             $crate::on_every_database! {
-                @tests pooler [$($($all)*)? $($($servers)*)? $($($postgres)*)?]
+                @on_server pooler [$($($all)*)? $($($servers)*)? $($($postgres)*)?]
             }
         }
 
         mod mariadb {
             $crate::on_every_database! {
-                @tests mariadb [$($($all)*)? $($($unpooled)*)? $($($servers)*)? $($($mariadb)*)?]
+                @on_server mariadb [$($($all)*)? $($($unpooled)*)? $($($servers)*)? $($($mariadb)*)?]
             }
         }
 
         mod sqlite {
             $crate::on_every_database! {
-                @tests sqlite [$($($all)*)? $($($unpooled)*)? $($($sqlite)*)?]
+                @tests sqlite [
+                    $($($(#[$all_on_sqlite])? $all)*)?
+                    $($($(#[$unpooled_on_sqlite])? $unpooled)*)?
+                    $($($(#[$on_sqlite])? $sqlite)*)?
+                ]
             }
         }
     };
-    (@tests $database:ident [$($name:ident)*]) => {
+    (@on_server $database:ident [$($name:ident)*]) => {
+        $crate::on_every_database! {
+            @tests $database [$(#[ignore = "needs a server; run scripts/test"] $name)*]
+        }
+    };
+    (@tests $database:ident [$($(#[$attribute:meta])? $name:ident)*]) => {
         $(
             #[test]
+            $(#[$attribute])?
             fn $name() {
                 $crate::run_on(stringify!($database), |db| Box::pin(super::$name(db)));
             }
@@ -158,8 +173,8 @@ macro_rules! relay {
 #[macro_export]
 macro_rules! try_relay {
     ($db:expr, $router:expr, $state:expr $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {
-        $crate::each!($db, pool => {
-            let builder = outbox::Relay::builder(pool, &$router)
+        {
+            let builder = $crate::each!($db, pool => outbox::Relay::builder(pool, &$router))
                 .state($state.clone())
                 .outbox(&$db.outbox())
                 .poll_interval($crate::wait::millis(50))
@@ -167,7 +182,7 @@ macro_rules! try_relay {
                 .grace($crate::wait::secs(5));
             $($(let builder = builder.$setting($($value),*);)*)?
             builder.build().await
-        })
+        }
     };
 }
 

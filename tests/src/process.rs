@@ -75,9 +75,7 @@ impl Process {
     }
 
     fn signal(&self, signal: &str) {
-        let id = self.id().to_string();
-        let sent = Command::new("kill").args([signal, &id]).status();
-        assert!(sent.expect("kill runs").success());
+        crate::worker::signal(signal, self.id().into());
     }
 
     /// Asks the process to exit, and waits until it has.
@@ -106,6 +104,35 @@ impl Drop for Process {
     }
 }
 
+/// Runs the current test in a process of its own, and returns `true` once it has passed there. In that process, it returns `false`.
+/// `cargo test` runs many tests in one process, so a test that changes global state begins with
+/// `if has_run_in_own_process() { return; }`.
+///
+/// # Panics
+///
+/// If the test fails in the other process.
+#[must_use]
+pub fn has_run_in_own_process() -> bool {
+    const OWN_PROCESS: &str = "OUTBOX_TEST_OWN_PROCESS";
+    if std::env::var_os(OWN_PROCESS).is_some() {
+        return false;
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("a test's thread has its name");
+    let ran = Command::new(std::env::current_exe().expect("a program"))
+        .args([test, "--exact", "--include-ignored"])
+        .env(OWN_PROCESS, "1")
+        .output()
+        .expect("the test program starts");
+    let output = [ran.stdout, ran.stderr].concat();
+    let output = String::from_utf8_lossy(&output);
+    assert!(
+        ran.status.success() && output.contains(" 1 passed;"),
+        "{output}"
+    );
+    true
+}
+
 /// Runs this test once more, in a process that can be killed. There [`told`] returns the database and the port.
 ///
 /// # Panics
@@ -116,7 +143,7 @@ pub fn again(test: &str, db: &Db, port: u16) -> Process {
     let program = std::env::current_exe().expect("a program");
     Process::start(
         Command::new(program)
-            .args([test, "--exact"])
+            .args([test, "--exact", "--include-ignored"])
             .env(AGAIN, format!("{port} {}", db.address()))
             // The child exits when this pipe closes, in case the test ends without a chance to kill it.
             .stdin(Stdio::piped()),

@@ -362,3 +362,25 @@ impl Drop for Ending {
             .push((self.id, self.end));
     }
 }
+
+/// A task on an ordered topic, without validation rules.
+#[outbox::message(topic = "lab.task", ordered)]
+pub struct Step {
+    /// Its name in the recorder.
+    pub name: String,
+    /// Its key.
+    #[outbox(key)]
+    pub number: i64,
+}
+
+#[outbox::handler]
+async fn take_step(
+    step: Step,
+    State(recorder): State<Recorder>,
+    delivery: Delivery,
+) -> Result<(), HandlerError> {
+    recorder.run(step.name, step.number, delivery).await
+}
+
+/// Hands each [`Step`] to the recorder.
+pub static IN_ORDER: outbox::Router<Recorder> = outbox::router![take_step];

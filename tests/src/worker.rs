@@ -157,7 +157,8 @@ impl Workers {
     #[must_use]
     pub fn drain_within(&self, bytes: usize) -> Worker {
         let log = self.log().display().to_string();
-        self.spawn(&["prlimit", &format!("--data={bytes}")], "defaults", &[log])
+        let limited = format!("ulimit -d {} && exec \"$@\"", bytes / 1024);
+        self.spawn(&["/bin/sh", "-c", &limited, "sh"], "defaults", &[log])
     }
 
     /// A process of any role that the binary knows.
@@ -303,10 +304,10 @@ impl Drop for Worker {
 /// If there is no such process, or it is not ours.
 pub fn signal(name: &str, process: i64) {
     // Use the shell's builtin, because the `kill` program is not installed on every machine.
-    let sent = Command::new("bash")
-        .args(["-c", "kill \"$0\" -- \"$1\"", name])
+    let sent = Command::new("/bin/sh")
+        .args(["-c", "kill \"$0\" \"$1\"", name])
         .arg(process.to_string())
         .status()
-        .expect("bash runs");
+        .expect("the shell runs");
     assert!(sent.success(), "kill {name} {process}: {sent}");
 }

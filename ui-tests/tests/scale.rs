@@ -6,6 +6,7 @@ const MODULES: usize = 10;
 const HANDLERS: usize = 100;
 
 #[test]
+#[ignore = "takes minutes; run scripts/test --full other"]
 fn one_of_a_thousand_and_one_handlers_is_refused() {
     let file = "scale/a_thousand_and_one_handlers.rs";
     fs::write(file, program()).expect("the program is written");

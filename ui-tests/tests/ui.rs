@@ -2,9 +2,10 @@
 
 use outbox_ui_cases::cases;
 
+#[rustversion::attr(not(stable(1.95)), ignore = "the snapshots are those of Rust 1.95")]
 #[test]
 fn fail() {
-    // The compiler lists the drivers that the build has.
+    // The compiler's hints depend on the library's features: they list its drivers, for example.
     cases!().by_itself().refuses("fail");
 }
 

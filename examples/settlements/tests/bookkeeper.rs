@@ -13,6 +13,7 @@ use outbox_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_duplicate_message_is_booked_once() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("books.db").display().to_string();

@@ -26,6 +26,7 @@ fn start(arguments: [&str; 3]) -> (Child, impl Iterator<Item = String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_committed_payment_is_sent_after_a_crash() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("settlements.db").display().to_string();

@@ -53,6 +53,7 @@ mod postgres {
         WHERE application_name = 'live_recipe' AND query LIKE 'LISTEN%'";
 
     #[tokio::test]
+    #[ignore = "needs a server; run scripts/test"]
     async fn all_instances_get_each_message_and_reload_after_a_disconnect() -> anyhow::Result<()> {
         let (pool, outbox, relay) = service("live_recipe", &ROUTER).await?;
         let mut clients = [(); 2].map(|()| {

@@ -44,6 +44,7 @@ mod postgres {
     const SHORT: Duration = Duration::from_millis(200);
 
     #[tokio::test]
+    #[ignore = "needs a server; run scripts/test"]
     async fn only_the_effect_ends_the_wait_before_its_limit() -> anyhow::Result<()> {
         let (pool, outbox, relay) = service("waiting_recipe", &ROUTER).await?;
         let table = "CREATE TABLE invoices (number bigserial, order_id bigint PRIMARY KEY)";

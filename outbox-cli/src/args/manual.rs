@@ -76,6 +76,7 @@ fn help_block(command: Command) -> String {
 
 /// The reference is among the pages, so this also covers the examples in the help.
 #[test]
+#[ignore = "needs git; run scripts/test"]
 fn every_documented_command_parses() {
     // A command ends at a shell operator or a comment. In the help, two spaces begin a comment.
     let in_block =

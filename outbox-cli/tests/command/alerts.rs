@@ -18,15 +18,25 @@ use serde_json::{Value, json};
 use crate::outbox;
 
 on_every_database![
+    #[ignore = "needs promtool; run scripts/test"]
     a_busy_hour_raises_no_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     a_backlog_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     a_failing_handler_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     one_message_with_a_wrong_password_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     endless_postponements_raise_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     dead_letters_raise_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     an_unrouted_topic_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     a_gap_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     a_failing_source_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
     a_missing_relay_raises_an_alert,
 ];
 

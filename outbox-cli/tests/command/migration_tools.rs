@@ -5,7 +5,14 @@ use outbox_tests::{Db, on_every_database};
 use crate::{program, run_with, tool_scripts::fits};
 
 on_every_database! {
-    unpooled: [the_scripts_fit_flyway, the_scripts_fit_alembic, the_scripts_fit_django],
+    unpooled: [
+        #[ignore = "belongs to a job; run scripts/test --full migration-tools"]
+        the_scripts_fit_flyway,
+        #[ignore = "belongs to a job; run scripts/test --full migration-tools"]
+        the_scripts_fit_alembic,
+        #[ignore = "belongs to a job; run scripts/test --full migration-tools"]
+        the_scripts_fit_django,
+    ],
 }
 
 const PROJECTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/migration-tools");

@@ -49,6 +49,7 @@ fn installed(prefix: &Path, db: &Db, args: &[&str]) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "belongs to a job; run scripts/test --full dist"]
 async fn each_package_installs_and_forwards_without_rust() {
     for (script, files) in [
         (UNPACK, "."),
@@ -83,6 +84,7 @@ async fn each_package_installs_and_forwards_without_rust() {
 
 /// That system has no CA certificates and no client libraries of databases.
 #[tokio::test]
+#[ignore = "belongs to a job; run scripts/test --full dist"]
 async fn the_archive_migrates_and_forwards_as_an_unprivileged_user_of_a_bare_debian() {
     let root = install(&format!(
         r#"cp -a "${{OUTBOX_TEST_DEBIAN:?}}"/. . && {UNPACK} -C usr/local"#
@@ -125,6 +127,7 @@ async fn broker(pki: &Pki, port: u16, advertised: u16) -> Process {
 }
 
 #[tokio::test]
+#[ignore = "belongs to a job; run scripts/test --full dist"]
 async fn kafka_uses_mutual_tls_and_offers_scram() {
     let (prefix, pki, port, plain) = (install(UNPACK).await, Pki::new(), free_port(), free_port());
     let _servers = [
@@ -161,6 +164,7 @@ async fn kafka_uses_mutual_tls_and_offers_scram() {
 }
 
 #[tokio::test]
+#[ignore = "belongs to a job; run scripts/test --full dist"]
 async fn kafka_writes_and_reads_gzip_and_zstd() {
     let (prefix, port) = (install(UNPACK).await, free_port());
     let _server = crate::relay_brokers::tansu(port);

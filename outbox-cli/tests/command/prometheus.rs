@@ -18,6 +18,7 @@ use crate::{
 
 on_every_database![
     failing_messages_are_shown_with_their_error,
+    #[ignore = "needs promtool; run scripts/test"]
     gauge_names_match_the_manual,
 ];
 
@@ -85,6 +86,7 @@ async fn gauge_names_match_the_manual(db: Db) {
 }
 
 #[test]
+#[ignore = "needs promtool; run scripts/test"]
 fn the_dashboard_queries_only_documented_metrics() {
     let dashboard = std::fs::read_to_string(alerts("dashboard.json")).expect("the dashboard");
     let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");

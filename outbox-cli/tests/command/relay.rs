@@ -12,6 +12,7 @@ use outbox_tests::{
     recorder::TASKS,
     relay,
     wait::{LONG, millis, secs, within},
+    worker::signal,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -110,9 +111,7 @@ impl Running {
 
     /// Stops the relay with SIGTERM, as an orchestrator would, and returns its log.
     pub(crate) async fn stop(mut self) -> String {
-        let id = self.process.id().expect("it runs").to_string();
-        let told = Command::new("kill").args(["-TERM", &id]).status().await;
-        assert!(told.expect("kill runs").success());
+        signal("-TERM", self.process.id().expect("it runs").into());
         self.ended(0).await
     }
 

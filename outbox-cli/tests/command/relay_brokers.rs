@@ -28,6 +28,7 @@ with database:
 "#;
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_from_python_reach_kafka_and_sqs() {
     let db = Db::sqlite().await;
     let path = db.address();
@@ -79,6 +80,7 @@ async fn messages_from_python_reach_kafka_and_sqs() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn large_messages_reach_redis_within_256_mib() {
     let (db, folder, port) = (
         Db::postgres().await,
@@ -106,6 +108,7 @@ async fn large_messages_reach_redis_within_256_mib() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_relay_starts_without_its_destinations_and_applies_their_settings() {
     let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
     let (redis, nats) = (free_port(), free_port());

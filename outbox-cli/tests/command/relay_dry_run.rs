@@ -81,6 +81,7 @@ async fn invalid_entries_and_schedules_are_refused_with_their_line() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_stream_is_refused_for_a_named_topic_and_reported_for_a_prefix() {
     let (db, port) = (Db::sqlite().await, free_port());
     let folder = tempfile::tempdir().expect("a folder");

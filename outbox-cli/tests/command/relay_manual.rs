@@ -39,6 +39,7 @@ fn configurations() -> Vec<(String, String)> {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; run scripts/test"]
 async fn every_documented_configuration_parses() {
     let (db, pki) = (Db::sqlite().await, Pki::new());
     // Some clients connect as soon as they are created, so every host is replaced by this socket.

@@ -2,7 +2,8 @@
 //! other path in an expansion is the macro's own.
 
 use proc_macro2::TokenStream;
-use quote::quote;
+use quote::{ToTokens as _, quote};
+use syn::{ImplItem, Item};
 
 /// A sample's name and its expansion.
 pub(super) type Sample = (&'static str, TokenStream);
@@ -21,6 +22,18 @@ pub(super) fn all() -> Vec<Sample> {
         #[cfg(feature = "schedule")]
         ("schedule", schedule()),
     ]
+}
+
+/// Removes the constants that the feature `contracts` adds to a message, so that an expansion is the same with and without it.
+pub(super) fn without_contracts(tokens: TokenStream) -> TokenStream {
+    let is_of_contracts = |item: &ImplItem| matches!(item, ImplItem::Const(constant) if constant.ident == "OUTBOX_TERMS" || constant.ident == "OUTBOX_RULES");
+    let mut file: syn::File = syn::parse2(tokens).expect("an expansion is a list of items");
+    for item in &mut file.items {
+        if let Item::Impl(block) = item {
+            block.items.retain(|item| !is_of_contracts(item));
+        }
+    }
+    file.into_token_stream()
 }
 
 pub(super) fn message() -> TokenStream {

@@ -8,6 +8,7 @@ use super::samples;
 #[test]
 fn expansions_match_their_snapshots() {
     for (name, tokens) in samples::all() {
+        let tokens = samples::without_contracts(tokens);
         insta::assert_snapshot!(name, pretty(tokens));
     }
 }

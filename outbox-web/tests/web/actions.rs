@@ -362,6 +362,7 @@ async fn an_invalid_selection_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn a_selection_survives_a_refresh_and_works_without_scripts() {
     let db = Db::sqlite().await;
     let page = serve(page_for_ann(&db)).await;

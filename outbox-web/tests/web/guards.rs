@@ -274,6 +274,7 @@ async fn a_link_fills_in_a_filter_and_changes_nothing() {
 
 /// Browsers treat two ports of one host as the same site, so they send the page's cookie with the form.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn a_page_of_another_port_can_not_send_a_form() {
     let db = Db::sqlite().await;
     dead_letter(&db, "timeout").await;
@@ -302,6 +303,7 @@ async fn a_page_of_another_port_can_not_send_a_form() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn bulk_action_asks_again_if_the_count_has_grown() {
     let db = Db::sqlite().await;
     dead_letter(&db, "timeout").await;

@@ -78,6 +78,7 @@ async fn local_page_requires_the_secret_and_a_loopback_host() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn browser_opens_the_printed_url() {
     let db = Db::sqlite().await;
     let id = order(&db, "order-1", "").await;

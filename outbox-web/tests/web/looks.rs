@@ -23,6 +23,7 @@ async fn stuck() -> (Db, Mails, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn nothing_scrolls_sideways_on_a_phone() {
     let (db, _, page) = stuck().await;
     let id = db
@@ -53,6 +54,7 @@ async fn nothing_scrolls_sideways_on_a_phone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn page_works_without_scripts() {
     let (db, _, page) = stuck().await;
     let setup = Setup {
@@ -76,6 +78,7 @@ async fn page_works_without_scripts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn page_refreshes_unless_the_user_is_typing() {
     let (db, _, page) = stuck().await;
     let pause = async |reason: &str| {
@@ -125,6 +128,7 @@ const CONTRAST: &str = "(() => {
 })()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn text_has_enough_contrast_in_light_and_dark_mode() {
     let (db, _, page) = stuck().await;
     for dark in [false, true] {

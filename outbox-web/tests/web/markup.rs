@@ -7,7 +7,10 @@ use crate::{
     shop::{Mails, order, page_for_ann, relay, serve},
 };
 
-on_every_database![markup_stays_text];
+on_every_database![
+    #[ignore = "needs Chromium; run scripts/test"]
+    markup_stays_text
+];
 
 /// `{order}` is replaced by the key, which contains the same markup.
 const ERROR: &str = "no such mailbox: {order}";

@@ -14,9 +14,13 @@ use crate::{
 };
 
 on_every_database![
+    #[ignore = "needs Chromium; run scripts/test"]
     a_message_is_found_by_its_key_and_corrected,
+    #[ignore = "needs Chromium; run scripts/test"]
     a_published_id_leads_to_all_copies,
+    #[ignore = "needs Chromium; run scripts/test"]
     a_sealed_payload_is_shown_as_sealed,
+    #[ignore = "needs Chromium; run scripts/test"]
     skipping_a_dead_letter_unblocks_its_key
 ];
 
@@ -122,6 +126,7 @@ async fn skipping_a_dead_letter_unblocks_its_key(db: Db) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn several_messages_of_a_key_are_listed() {
     let db = Db::sqlite().await;
     let ids = [

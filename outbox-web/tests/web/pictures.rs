@@ -181,6 +181,7 @@ async fn write_traffic(db: &Db) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium; run scripts/test"]
 async fn topics_are_sorted_by_severity_and_show_their_traffic() {
     let setup = Setup {
         width: 1_000,

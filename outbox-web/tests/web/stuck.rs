@@ -7,7 +7,10 @@ use crate::{
     shop::{Mails, order, page_for_ann, relay, serve},
 };
 
-on_every_database![stuck_messages_are_found_and_redriven];
+on_every_database![
+    #[ignore = "needs Chromium; run scripts/test"]
+    stuck_messages_are_found_and_redriven
+];
 
 async fn stuck_messages_are_found_and_redriven(db: Db) {
     let mails = Mails::broken("421 the mail server is full");

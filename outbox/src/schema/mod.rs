@@ -99,7 +99,9 @@ impl Schema {
 
     /// Lists the changes from this schema to a newer one, field by field, with what each change breaks.
     ///
-    /// ```
+    // The example's message has a schema only with the feature `schema`.
+    #[cfg_attr(all(doctest, not(feature = "schema")), doc = "```ignore")]
+    #[cfg_attr(any(not(doctest), feature = "schema"), doc = "```")]
     /// use outbox::schema::Schema;
     ///
     /// #[outbox::message(topic = "orders.placed")]

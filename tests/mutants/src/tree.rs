@@ -129,18 +129,21 @@ impl Tree {
         let mut built = BTreeMap::new();
         for check in checks {
             let command = match check {
-                Check::Test(_) => "test -p outbox-tests --test conformance",
-                Check::Cargo(command) => command.split(" -- ").next().unwrap_or(command),
+                Check::Test(test) => {
+                    let program = program_of(test)?;
+                    format!("test -p outbox-tests --test conformance-{program}")
+                }
+                Check::Cargo(command) => command.split(" -- ").next().unwrap_or(command).to_owned(),
             };
-            if !outputs.contains_key(command) {
+            if !outputs.contains_key(&command) {
                 let (code, output) = run(&mut self.cargo(&format!("{command} --no-run")))?;
                 ensure!(code == Some(0), "`cargo {command}` cannot build:\n{output}");
-                outputs.insert(command, output);
+                outputs.insert(command.clone(), output);
             }
             let one = match check {
                 Check::Test(filter) => {
-                    // The last line is `Executable tests/conformance/main.rs (PATH)`.
-                    let line = outputs[command].rsplit_once("main.rs (");
+                    // The last line is `Executable tests/conformance/main_relay.rs (PATH)`.
+                    let line = outputs[&command].rsplit_once(".rs (");
                     let path = line.and_then(|(_, rest)| rest.trim_end().strip_suffix(')'));
                     let program = self.source.join(path.context("cargo names the program")?);
                     Built::Test { program, filter }
@@ -157,11 +160,14 @@ impl Tree {
         let mut command = match check {
             Built::Test { program, filter } => {
                 let mut command = limited();
-                command.arg(program).arg(filter);
+                command.arg(program).args([filter, "--include-ignored"]);
                 command.current_dir(self.source.join("tests"));
                 command
             }
-            Built::Cargo(command) => self.cargo(command),
+            Built::Cargo(command) => {
+                let (build, filters) = command.split_once(" -- ").unwrap_or((command, ""));
+                self.cargo(&format!("{build} -- --include-ignored {filters}"))
+            }
         };
         let (code, output) = run(command.envs(mutant.map(|name| (SELECTOR, name))))?;
         let assertion = match check {
@@ -190,8 +196,7 @@ impl Tree {
             .current_dir(&self.source)
             .env("CARGO_TARGET_DIR", &self.target)
             .env("CARGO_TERM_COLOR", "never")
-            .env("CARGO_INCREMENTAL", "1")
-            .env("CARGO_PROFILE_DEV_DEBUG", "false");
+            .env("CARGO_INCREMENTAL", "1");
         command
     }
 }
@@ -203,6 +208,17 @@ impl fmt::Display for Check<'_> {
             Self::Cargo(command) => write!(f, "`cargo {command}`"),
         }
     }
+}
+
+/// The program of the conformance suite that has the test's folder.
+fn program_of(test: &str) -> Result<&'static str> {
+    let folder = test.split("::").next().unwrap_or(test);
+    let has_folder = |program: &&str| {
+        let root = repository().join(format!("tests/tests/conformance/main_{program}.rs"));
+        fs::read_to_string(root).is_ok_and(|root| root.contains(&format!("mod {folder};")))
+    };
+    let program = ["operate", "publish", "relay"].into_iter().find(has_folder);
+    program.with_context(|| format!("no program of the conformance suite has `{test}`"))
 }
 
 /// A command that runs its arguments under the time limit, with no mutant selected.

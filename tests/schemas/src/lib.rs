@@ -1,1 +1,1 @@
-//! Tests of the feature `schema`, in a package of their own.
+//! Tests of schema files and service files, in a package whose messages have schemas. They are in `tests/`.

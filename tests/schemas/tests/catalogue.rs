@@ -25,6 +25,7 @@ fn errors(validator: &jsonschema::Validator, document: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs AsyncAPI's schema from npm; run scripts/test"]
 fn the_document_validates_against_the_asyncapi_schema() {
     let validator = jsonschema::validator_for(&asyncapi_schema()).expect("a schema");
     let document = shop::catalogue().asyncapi();

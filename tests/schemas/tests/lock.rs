@@ -136,6 +136,7 @@ impl Ran {
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn a_schema_file_is_created_checked_updated_and_versioned() {
     let project = Project::new("life");
     let (schema, sample) = (
@@ -214,6 +215,7 @@ impl From<OrderPlacedV1> for OrderPlaced {{
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn a_breaking_change_suggests_the_simplest_fix_first() {
     let project = Project::new("remedies");
     let code = |added: &str, renamed: &str, variant: &str, optional: &str, rules: &str| {
@@ -270,6 +272,7 @@ pub struct RulesV1 {{ #[garde({rules})] pub quantity: u32 }}
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn an_unreadable_or_mismatched_schema_file_is_rejected() {
     let project = Project::new("files");
     project.test(FIRST, "accept").passes();
@@ -304,6 +307,7 @@ fn an_unreadable_or_mismatched_schema_file_is_rejected() {
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn the_check_asks_for_a_sample_that_it_cannot_generate() {
     let project = Project::new("samples");
     let code = r#"
@@ -328,6 +332,7 @@ pub struct Even {
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn a_message_that_cannot_deserialize_its_own_output_is_reported() {
     let project = Project::new("read_back");
     let code = r#"
@@ -352,6 +357,7 @@ pub struct Note {
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn another_teams_message_is_checked_against_its_schema_file() {
     let owner = Project::new("owner");
     owner.test(FIRST, "accept").passes();
@@ -392,6 +398,7 @@ pub struct Ordered {{
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn the_full_form_guards_order_key_and_units_once_it_is_accepted() {
     let project = Project::new("terms");
     let code = r#"
@@ -426,6 +433,7 @@ pub struct OrderPlaced {
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn a_removed_field_cannot_return_with_another_type_and_the_service_file_follows() {
     let project = Project::new("returns");
     let code = |field: &str| {
@@ -435,6 +443,7 @@ fn a_removed_field_cannot_return_with_another_type_and_the_service_file_follows(
 pub struct OrderPlaced {{ pub order: i64, {field} }}
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn service_file() {{
     outbox::schema::Service::new("orders").publishes::<OrderPlaced>().assert_file("schemas/service.json");
 }}
@@ -468,6 +477,7 @@ fn service_file() {{
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn silent_damage_is_refused_and_a_variant_is_added_in_two_steps() {
     let project = Project::new("growth");
     let code = |case: &str, fields: &str, variant: &str| {
@@ -523,6 +533,7 @@ checked!(Digits, char::is_numeric);
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn only_a_package_that_opts_in_gets_schemas() {
     let project = Project::new("neighbour");
     let code = r#"
@@ -552,6 +563,7 @@ pub struct Sent { pub inner: Foreign, #[schemars(with = "String")] pub text: Str
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn another_teams_schema_can_span_files_of_an_older_draft() {
     let project = Project::new("references");
     fs::create_dir_all(project.path("theirs/orders")).expect("a folder");
@@ -575,6 +587,7 @@ pub struct Order { pub id: i64 }
 }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn files_without_an_inventory_of_code_pass_until_they_are_accepted() {
     let project = Project::new("released");
     let code = r#"
@@ -585,6 +598,7 @@ fn any(_: &Paid) -> Result<(), String> { Ok(()) }
 pub enum Paid { Cash, #[serde(other)] Other }
 
 #[test]
+#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn service_file() {
     outbox::schema::Service::new("orders").publishes::<Paid>().assert_file("schemas/service.json");
 }

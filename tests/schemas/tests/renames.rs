@@ -4,6 +4,8 @@ use std::{fs, process::Command};
 
 use outbox_ui_cases::{Package, Target, cases};
 
+const MANIFEST: &str = "[package.metadata.outbox]\nschema = true";
+
 const PLACED: &str =
     r#"#[outbox::message(topic = "orders.placed")] pub struct Placed { pub id: i64 }"#;
 
@@ -41,7 +43,7 @@ fn assert_refused(result: Result<(), String>, topic: &str) {
 #[test]
 fn a_renamed_topic_is_refused_until_the_old_one_is_kept_or_retired() {
     let cases = cases!();
-    let package = cases.package("");
+    let package = cases.package(MANIFEST);
     accept(&package, PLACED).expect("a first schema");
     let renamed = PLACED.replace("orders.placed", "orders.created");
     assert_refused(accept(&package, &renamed), "orders.placed");
@@ -59,7 +61,7 @@ fn a_renamed_topic_is_refused_until_the_old_one_is_kept_or_retired() {
 #[test]
 fn a_folder_that_no_variant_has_any_more_is_refused() {
     let cases = cases!();
-    let package = cases.package("");
+    let package = cases.package(MANIFEST);
     accept(&package, EVENT).expect("first schemas");
     for (before, after) in [
         ("Cancelled", "Withdrawn"),

@@ -1,18 +1,14 @@
 //! Compile errors of messages with schemas.
 
-use outbox_ui_cases::{Cases, cases};
+use outbox_ui_cases::cases;
 
-/// Another team's schemas stand beside the cases.
-fn with_contracts() -> Cases {
-    cases!().manifest_in("ui")
-}
-
+#[rustversion::attr(not(stable(1.95)), ignore = "the snapshots are those of Rust 1.95")]
 #[test]
 fn fail() {
-    with_contracts().refuses("ui/fail");
+    cases!().refuses("ui/fail");
 }
 
 #[test]
 fn pass() {
-    with_contracts().accepts("ui/pass");
+    cases!().accepts("ui/pass");
 }

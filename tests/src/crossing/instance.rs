@@ -85,7 +85,7 @@ impl Instance {
     pub(super) fn start(&self, test: &str) -> Process {
         std::fs::write(&self.report, "").expect("a file");
         let child = Command::new(std::env::current_exe().expect("a program"))
-            .args([test, "--exact", "--nocapture"])
+            .args([test, "--exact", "--include-ignored", "--nocapture"])
             .env(INSTANCE, serde_json::to_string(self).expect("JSON"))
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -245,6 +245,7 @@ fn an_empty_secret_and_an_api_key_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn every_record_of_another_client_is_accounted_for() {
     let port = free_port();
     sources::foreign::every_record_is_accounted_for(

@@ -364,6 +364,7 @@ fn unsafe_settings_are_refused_without_revealing_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_messages_cross_webhooks_in_order_through_faults() {
     if let Some(instance) = crossing::instance() {
         let ports: [[u16; 2]; 2] = serde_json::from_str(&instance.broker).expect("ports");
@@ -397,6 +398,7 @@ async fn full_messages_cross_webhooks_in_order_through_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_request_that_cannot_be_stored_whole_is_refused() {
     let (db, port) = (Db::postgres().await, free_port());
     db.execute("ALTER TABLE outbox ADD CHECK (length(payload::text) < 1500000)")

@@ -96,6 +96,7 @@ static RECEIVES: outbox::Router<App> =
     outbox::router![follow; receives AccountChanged from KafkaSource];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn messages_arrive_once_and_in_order_while_a_killed_leader_stays_down() {
     let (topic, from, to) = (
         new_topic(3, &[]).await,
@@ -127,6 +128,7 @@ async fn messages_arrive_once_and_in_order_while_a_killed_leader_stays_down() {
 
 /// Tansu cannot run this test: it can keep a departed member as the leader of a group, whose rebalance then never ends.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn two_services_keep_the_order_through_killed_members_and_a_killed_leader() {
     if let Some(instance) = crossing::instance() {
         let topic = Topic::at(&servers("PLAINTEXT"), &instance.broker);
@@ -194,6 +196,7 @@ async fn rebalance(topic: Topic) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn eager_and_cooperative_rebalances_skip_nothing() {
     for strategy in ["range", "cooperative-sticky"] {
         let mut topic = new_topic(2, &[]).await;
@@ -203,6 +206,7 @@ async fn eager_and_cooperative_rebalances_skip_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn rebalances_of_the_consumer_protocol_skip_nothing() {
     let mut topic = new_topic(2, &[]).await;
     // With this protocol, the broker sets the timeouts.
@@ -215,6 +219,7 @@ async fn rebalances_of_the_consumer_protocol_skip_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn added_partitions_are_written_and_read_from_their_first_record() {
     let (mut topic, db) = (new_topic(1, &[]).await, Db::sqlite().await);
     topic
@@ -255,6 +260,7 @@ async fn added_partitions_are_written_and_read_from_their_first_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn aborted_transactions_are_not_read_and_leave_no_lag() {
     let mut topic = new_topic(1, &[]).await;
     let mut config = topic.config.clone();
@@ -307,6 +313,7 @@ fn stored_codec(topic: &Topic) -> u8 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn each_codec_is_read_whether_the_sink_or_the_broker_compressed() {
     let db = Db::sqlite().await;
     for (codec, number) in [("gzip", 1), ("snappy", 2), ("lz4", 3), ("zstd", 4)] {
@@ -335,6 +342,7 @@ struct Note {
 static NOTES: outbox::Router<Kafka> = outbox::router![Note => Kafka];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn only_the_records_that_the_broker_rejects_are_dead_lettered() {
     let settings = [
         ("cleanup.policy", "compact"),
@@ -388,6 +396,7 @@ async fn both_report(topic: &Topic, reason: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn tls_needs_the_ca_and_a_client_certificate() {
     let mut topic = secured("SSL").await;
     both_report(&topic, "certificate").await;
@@ -401,6 +410,7 @@ async fn tls_needs_the_ca_and_a_client_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn scram_needs_the_right_password() {
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let mut topic = secured("SASL_SSL").await;
@@ -417,6 +427,7 @@ async fn scram_needs_the_right_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn records_that_were_deleted_unread_are_reported_once() {
     let topic = new_topic(1, &[]).await;
     let admin: AdminClient<_> = topic.config.create().expect("a client");
@@ -456,6 +467,7 @@ async fn records_that_were_deleted_unread_are_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn a_topic_that_is_recreated_under_a_running_relay_loses_no_record() {
     let (topic, db) = (new_topic(1, &[]).await, Db::sqlite().await);
     let options = Options::new("kafka")
@@ -496,6 +508,7 @@ async fn a_topic_that_is_recreated_under_a_running_relay_loses_no_record() {
 
 /// `rdkafka` does not show the epoch, so Confluent's Python client reads it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
 async fn a_commit_has_the_epoch_of_the_leader() {
     let topic = new_topic(1, &[]).await;
     topic.send_numbers(0, [1]).await;

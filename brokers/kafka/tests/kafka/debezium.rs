@@ -105,6 +105,7 @@ static RECEIVES: outbox::Router<App> = outbox::router![
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full debezium"]
 async fn each_committed_message_arrives_once_with_the_documented_settings() {
     let server = Server::started_with(&["wal_level=logical"]);
     let (from, to) = (Db::on(&server).await, Db::on(&server).await);

@@ -63,12 +63,14 @@ fn mocked(partitions: i32) -> (MockCluster<'static, DefaultProducerContext>, Top
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_from_the_sink_arrive_unchanged() {
     let (_cluster, topic) = Cluster::with_topic(2).await;
     sources::round_trip(topic.sink(), topic.source("kafka")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn cloud_events_from_the_sink_arrive_unchanged() {
     let (_cluster, topic) = Cluster::with_topic(2).await;
     sources::round_trip(
@@ -79,6 +81,7 @@ async fn cloud_events_from_the_sink_arrive_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_offset_passes_debezium_records_duplicates_and_malformed_records() {
     let (db, (_cluster, topic)) = (Db::sqlite().await, Cluster::with_topic(1).await);
     let task: &[u8] = br#"{"schema":{"type":"string"},"payload":"{\"name\":\"a\",\"number\":1}"}"#;
@@ -133,6 +136,7 @@ async fn a_relay_starts_while_kafka_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_full_backlog_stops_reading_until_there_is_room() {
     let (_cluster, topic) = Cluster::with_topic(2).await;
     sources::full_backlog(topic.sink(), |options| topic.source(options)).await;
@@ -161,6 +165,7 @@ async fn a_paused_member_stays_in_the_group_beyond_the_poll_interval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_rebalance_between_read_and_commit_skips_nothing() {
     let (_cluster, topic) = Cluster::with_topic(2).await;
     topic.send_numbers(0, 1..=3).await;
@@ -314,6 +319,7 @@ async fn unsafe_settings_and_unreadable_topics_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn every_record_of_another_client_is_accounted_for() {
     let (_cluster, topic) = Cluster::with_topic(1).await;
     let servers = topic.config.get("bootstrap.servers").expect("is set");

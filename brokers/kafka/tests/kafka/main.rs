@@ -178,6 +178,7 @@ impl Broker {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_record_has_the_key_payload_and_headers_of_the_message() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     for (kafka, topic, [id_header, topic_header]) in [
@@ -262,6 +263,7 @@ async fn invalid_settings_and_topic_names_are_rejected_at_startup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_oversized_record_is_dead_lettered_and_the_others_are_delivered() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let ids = db.publish_all(&Task::numbered(4)).await;
@@ -272,6 +274,7 @@ async fn an_oversized_record_is_dead_lettered_and_the_others_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_frozen_broker_costs_no_attempt_and_loses_no_message() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     db.publish_all(&Task::numbered(MANY)).await;
@@ -290,6 +293,7 @@ async fn a_frozen_broker_costs_no_attempt_and_loses_no_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn key_order_is_preserved_when_the_broker_freezes() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let accounts = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -320,11 +324,13 @@ async fn key_order_is_preserved_when_the_broker_freezes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lost_acknowledgement_causes_no_duplicate() {
     lose_answers(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lost_acknowledgement_causes_no_duplicate_with_acks_all() {
     lose_answers(&[("acks", "all")]).await;
 }
@@ -460,6 +466,7 @@ async fn the_check_waits_for_a_topic_that_is_being_created() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_the_broker_is_down() {
     let (db, port) = (Db::sqlite().await, free_port());
     let kafka = Kafka::new(config(format!("127.0.0.1:{port}"))).expect("a sink");
@@ -575,6 +582,7 @@ async fn the_sink_waits_when_the_client_queue_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_killed_broker_loses_nothing() {
     let (db, storage) = (Db::sqlite().await, free_port());
     let _storage = aws(storage);

@@ -16,6 +16,7 @@ enum Door {
 static ROUTER: outbox::Router<Nats> = outbox::router![Door => Nats];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_ordered_enum_needs_one_stream() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;

@@ -129,6 +129,7 @@ async fn stored(context: &jetstream::Context) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_message_arrives_once_with_its_payload_and_headers() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
@@ -167,6 +168,7 @@ async fn a_message_arrives_once_with_its_payload_and_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_stream_or_invalid_subject_fails_the_startup_check() {
     let db = Db::sqlite().await;
     let (_server, nats, _) = Server::with_stream().await;
@@ -186,6 +188,7 @@ async fn a_missing_stream_or_invalid_subject_fails_the_startup_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_subject_imported_from_another_account_works_without_the_stream_check() {
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
@@ -202,6 +205,7 @@ async fn a_subject_imported_from_another_account_works_without_the_stream_check(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_the_server_is_down_and_keeps_a_large_message() {
     let db = Db::sqlite().await;
     let (mut server, _, context) = Server::with_stream().await;
@@ -233,6 +237,7 @@ async fn a_relay_starts_while_the_server_is_down_and_keeps_a_large_message() {
 /// Only a full replicated stream on NATS 2.10.14 to 2.10.29 sends this reply, and the tests have no such server. A plain subscriber
 /// therefore stands in for the stream and sends the same reply to each publish.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_duplicate_without_a_sequence_number_is_not_delivered() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
@@ -262,6 +267,7 @@ async fn a_duplicate_without_a_sequence_number_is_not_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
@@ -276,6 +282,7 @@ async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lost_acknowledgement_causes_no_duplicate() {
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
@@ -292,6 +299,7 @@ async fn a_lost_acknowledgement_causes_no_duplicate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_or_full_stream_costs_no_attempt() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
@@ -317,6 +325,7 @@ async fn a_missing_or_full_stream_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_permission_costs_no_attempt() {
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
@@ -332,6 +341,7 @@ async fn a_missing_permission_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_killed_before_settling_causes_no_duplicate() {
     if let Some((db, port)) = told().await {
         let relay = relay!(db, ROUTER, Nats::new(client(port, "anybody").await));
@@ -377,6 +387,7 @@ async fn disturbed(disturb: impl AsyncFnOnce(&mut Server)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_killed_server_causes_no_message_loss() {
     disturbed(async |server| {
         server.process.kill();
@@ -387,6 +398,7 @@ async fn a_killed_server_causes_no_message_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_frozen_server_causes_no_loss_or_duplicates() {
     disturbed(async |server| {
         server.process.freeze();
@@ -397,6 +409,7 @@ async fn a_frozen_server_causes_no_loss_or_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_server_that_stops_reading_costs_no_attempt() {
     const MANY: usize = 1_000;
     let db = Db::sqlite().await;

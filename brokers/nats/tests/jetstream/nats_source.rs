@@ -54,6 +54,7 @@ async fn recreate(context: &Context, retention: RetentionPolicy) -> Stream {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_cross_two_services_in_order_through_all_faults() {
     if let Some(instance) = crossing::instance() {
         let client = client(instance.broker.parse().expect("a port"), "anybody").await;
@@ -73,6 +74,7 @@ async fn messages_cross_two_services_in_order_through_all_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_nats_is_down_and_receives_what_the_sink_sends() {
     let (mut server, sink, context) = Server::with_stream().await;
     server.process.kill();
@@ -82,12 +84,14 @@ async fn a_relay_starts_while_nats_is_down_and_receives_what_the_sink_sends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_full_backlog_keeps_its_place() {
     let (_server, sink, context) = Server::with_stream().await;
     sources::full_backlog(sink, |options| source(options, &context)).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_stale_reader_cannot_make_its_successor_skip_messages() {
     let (_server, _, context) = Server::with_stream().await;
     for retention in [
@@ -120,6 +124,7 @@ async fn a_stale_reader_cannot_make_its_successor_skip_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_of_a_lost_answer_come_before_newer_ones() {
     let (server, _, context) = Server::with_stream().await;
     let proxy = Proxy::to("127.0.0.1", server.port).await;
@@ -139,6 +144,7 @@ async fn messages_of_a_lost_answer_come_before_newer_ones() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_stored_position_outranks_the_consumer_and_respects_the_filter() {
     let (_server, _, context) = Server::with_stream().await;
     for number in 1..=4 {
@@ -159,6 +165,7 @@ async fn the_stored_position_outranks_the_consumer_and_respects_the_filter() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_recreated_stream_is_read_from_its_beginning_and_gaps_are_reported() {
     let (_server, _, context) = Server::with_stream().await;
     add(&context, 1..=3).await;
@@ -177,6 +184,7 @@ async fn a_recreated_stream_is_read_from_its_beginning_and_gaps_are_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn foreign_messages_are_read_even_if_the_client_cannot_parse_their_headers() {
     let (server, _, context) = Server::with_stream().await;
     let mut wire = b"CONNECT {\"headers\":true,\"verbose\":false}\r\n".to_vec();
@@ -209,6 +217,7 @@ async fn foreign_messages_are_read_even_if_the_client_cannot_parse_their_headers
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_batch_is_limited_in_bytes_and_does_not_wait_to_fill() {
     let (_server, _, context) = Server::with_stream().await;
     recreate(&context, RetentionPolicy::Limits).await;
@@ -230,6 +239,7 @@ async fn a_batch_is_limited_in_bytes_and_does_not_wait_to_fill() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn unsafe_consumers_and_wrong_names_are_refused() {
     let (_server, _, context) = Server::with_stream().await;
     let named = |stream, consumer| NatsSource::new("tasks", context.client(), stream, consumer);
@@ -257,6 +267,7 @@ async fn unsafe_consumers_and_wrong_names_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn every_record_of_another_client_is_accounted_for() {
     let (server, _, context) = Server::with_stream().await;
     sources::foreign::every_record_is_accounted_for(
@@ -267,6 +278,7 @@ async fn every_record_of_another_client_is_accounted_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn pulls_stay_within_the_limits_of_the_consumer() {
     let (_server, _, context) = Server::with_stream().await;
     for limit in ["max_batch", "max_bytes", "max_expires", "max_ack_pending"] {
@@ -287,6 +299,7 @@ async fn pulls_stay_within_the_limits_of_the_consumer() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn purging_another_subject_skips_no_message() {
     let (_server, _, context) = Server::with_stream().await;
     for (retention, later) in [
@@ -309,6 +322,7 @@ async fn purging_another_subject_skips_no_message() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn deletions_from_before_the_source_caught_up_are_no_gap() {
     let (_server, _, context) = Server::with_stream().await;
     let source = source("tasks", &context).filter("lab.account");
@@ -332,6 +346,7 @@ async fn deletions_from_before_the_source_caught_up_are_no_gap() {
 
 /// Debian's server has neither markers nor schedules, so this sends their headers itself.
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn markers_scheduled_messages_and_encoded_attributes_are_understood() {
     let (_server, _, context) = Server::with_stream().await;
     for (name, value) in [

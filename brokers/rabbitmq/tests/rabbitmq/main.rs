@@ -54,6 +54,7 @@ macro_rules! failures {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn all_scenarios_pass_on_one_server() {
     let mut server = Server::new().await;
     let mut failed = failures!(

@@ -84,6 +84,7 @@ async fn cross(test: &str, kind: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_crossing_of_a_classic_queue() {
     cross(
         "rabbitmq_source::full_crossing_of_a_classic_queue",
@@ -93,11 +94,13 @@ async fn full_crossing_of_a_classic_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_crossing_of_a_quorum_queue() {
     cross("rabbitmq_source::full_crossing_of_a_quorum_queue", "quorum").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_consumer_timeout_during_a_pause_loses_nothing() {
     let server = Server::new().await;
     let settings = "[{consumer_timeout,3000},{channel_tick_interval,200}]";

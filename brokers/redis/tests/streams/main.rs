@@ -116,6 +116,7 @@ impl Server {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_entry_has_all_fields_of_the_message() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let mut tx = db.begin().await;
@@ -144,6 +145,7 @@ async fn an_entry_has_all_fields_of_the_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn max_len_trims_the_stream() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     db.publish_all(&Task::numbered(1_000)).await;
@@ -155,6 +157,7 @@ async fn max_len_trims_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_max_len_of_zero_keeps_all_messages() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     db.publish_all(&Task::numbered(20)).await;
@@ -165,6 +168,7 @@ async fn a_max_len_of_zero_keeps_all_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_check_refuses_only_a_policy_that_can_evict_a_stream() {
     let server = Server::new().await;
     for (limit, policy, evicts) in [
@@ -189,6 +193,7 @@ async fn the_check_refuses_only_a_policy_that_can_evict_a_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_wait_while_the_server_can_evict_their_stream() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(1)).spawn();
@@ -207,6 +212,7 @@ async fn messages_wait_while_the_server_can_evict_their_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_user_who_may_only_add_entries_can_deliver() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let user = "ACL SETUSER writer on >secret ~* +xadd";
@@ -220,6 +226,7 @@ async fn a_user_who_may_only_add_entries_can_deliver() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_wait_while_the_password_is_missing() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(1)).spawn();
@@ -242,6 +249,7 @@ async fn messages_wait_while_the_password_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_the_server_is_down() {
     let (db, mut server) = (Db::sqlite().await, Server::new().await);
     server.process.kill();
@@ -259,6 +267,7 @@ async fn a_relay_starts_while_the_server_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_wrong_key_type_or_bad_credentials_fail_the_startup_check() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     server.says::<()>("SET shop:lab.task 1").await;
@@ -291,6 +300,7 @@ async fn a_wrong_key_type_or_bad_credentials_fail_the_startup_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let ids = db.publish_all(&Task::numbered(20)).await;
@@ -301,6 +311,7 @@ async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_server_that_rejects_writes_costs_no_attempt() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
@@ -332,6 +343,7 @@ async fn a_server_that_rejects_writes_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_connection_lost_between_batches_is_replaced_before_sending() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
@@ -346,6 +358,7 @@ async fn a_connection_lost_between_batches_is_replaced_before_sending() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lost_reply_causes_a_duplicate_with_the_same_id() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
@@ -372,6 +385,7 @@ fn distinct(stored: &[HashMap<String, String>]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_message_published_with_plain_sql_is_delivered() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let (id, payload) = (
@@ -392,6 +406,7 @@ async fn a_message_published_with_plain_sql_is_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn shutdown_waits_for_messages_in_flight() {
     const MANY: usize = 2_000;
     let (db, server) = (Db::sqlite().await, Server::new().await);
@@ -418,6 +433,7 @@ async fn shutdown_waits_for_messages_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn no_message_is_lost_when_a_lease_expires_while_the_server_is_slow() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let relay = relay!(db, ROUTER, server.sink(); lease(secs(1)), store_timeout(millis(500)));
@@ -439,6 +455,7 @@ async fn no_message_is_lost_when_a_lease_expires_while_the_server_is_slow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_killed_before_settling_causes_a_duplicate_with_the_same_id() {
     if let Some((db, port)) = told().await {
         let relay = relay!(db, ROUTER, Redis::new(client(port)));
@@ -484,6 +501,7 @@ async fn disturbed(disturb: impl AsyncFnOnce(&mut Server, &RelayHandle)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_killed_server_causes_no_message_loss() {
     disturbed(async |server, relay| {
         server.process.kill();
@@ -494,6 +512,7 @@ async fn a_killed_server_causes_no_message_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_frozen_server_causes_no_message_loss() {
     disturbed(async |server, relay| {
         server.process.freeze();

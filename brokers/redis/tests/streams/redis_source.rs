@@ -32,6 +32,7 @@ async fn add(server: &Server, numbers: RangeInclusive<u32>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_cross_two_services_in_order_through_all_faults() {
     if let Some(instance) = crossing::instance() {
         let port = instance.broker.parse().expect("a port");
@@ -52,6 +53,7 @@ async fn messages_cross_two_services_in_order_through_all_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_redis_is_down_and_receives_what_the_sink_sends() {
     let mut server = Server::new().await;
     server.process.kill();
@@ -65,12 +67,14 @@ async fn a_relay_starts_while_redis_is_down_and_receives_what_the_sink_sends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_full_backlog_keeps_its_place() {
     let server = Server::new().await;
     sources::full_backlog(server.sink(), |options| source(options, server.port)).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_stale_reader_cannot_move_its_successor() {
     let mut server = Server::new().await;
     add(&server, 1..=9).await;
@@ -92,6 +96,7 @@ async fn a_stale_reader_cannot_move_its_successor() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_recreated_stream_is_read_from_its_beginning_and_gaps_are_reported() {
     let server = Server::new().await;
     add(&server, 11..=12).await;
@@ -114,6 +119,7 @@ async fn a_recreated_stream_is_read_from_its_beginning_and_gaps_are_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn foreign_entries_are_read_with_either_protocol_and_the_documented_permissions() {
     let server = Server::new().await;
     let user =
@@ -150,6 +156,7 @@ async fn foreign_entries_are_read_with_either_protocol_and_the_documented_permis
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_batch_is_limited_in_bytes_and_no_stream_starves() {
     let server = Server::new().await;
     add(&server, 1..=1).await;
@@ -167,6 +174,7 @@ async fn a_batch_is_limited_in_bytes_and_no_stream_starves() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_existing_group_is_continued_unless_the_setup_is_unsafe() {
     let server = Server::new().await;
     let source = source("tasks", server.port);
@@ -201,6 +209,7 @@ async fn an_existing_group_is_continued_unless_the_setup_is_unsafe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn every_record_of_another_client_is_accounted_for() {
     let server = Server::new().await;
     sources::foreign::every_record_is_accounted_for(

@@ -150,6 +150,7 @@ fn attribute<'m>(message: &'m Message, name: &str) -> Option<&'m str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_reach_a_queue_directly_and_through_a_topic() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let (direct, by_topic) = (aws.queue("direct").await, aws.queue("by-topic").await);
@@ -189,6 +190,7 @@ async fn messages_reach_a_queue_directly_and_through_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_fifo_queue_drops_a_resent_message() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks.fifo").await;
@@ -209,6 +211,7 @@ async fn a_fifo_queue_drops_a_resent_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_destination_fails_the_startup_check() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("there").await;
@@ -225,6 +228,7 @@ async fn a_missing_destination_fails_the_startup_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;
@@ -246,6 +250,7 @@ async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn an_outage_costs_no_attempt() {
     const MANY: usize = 500;
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
@@ -273,6 +278,7 @@ async fn an_outage_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_restart_loses_nothing() {
     // Kept small, because the emulator scans all stored messages for each new one.
     const MANY: usize = 4_000;
@@ -294,6 +300,7 @@ async fn a_restart_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_message_is_resent_with_the_same_id_after_a_lost_response() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let (once, twice) = (aws.queue("once.fifo").await, aws.queue("twice").await);
@@ -322,6 +329,7 @@ async fn a_message_is_resent_with_the_same_id_after_a_lost_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_missing_destination_or_permission_costs_no_attempt() {
     let db = Db::sqlite().await;
     let aws = Aws::with(free_port(), &[("AUTH", "true")]).await;
@@ -391,6 +399,7 @@ async fn each_entry_of_a_partially_failed_call_gets_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;
@@ -445,6 +454,7 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_topic_attribute_makes_no_message_too_large() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;
@@ -532,6 +542,7 @@ async fn the_check_reports_a_throttled_service_as_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_the_service_is_down() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;

@@ -80,6 +80,7 @@ impl Aws {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn messages_from_the_sinks_and_other_producers_are_stored() {
     let aws = Aws::start().await;
     for name in ["standard", "direct.fifo"] {
@@ -214,6 +215,7 @@ async fn duplicates_and_malformed_messages_leave_the_queue(aws: &Aws) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn reading_survives_an_outage_a_full_backlog_and_a_stalled_reader() {
     let aws = Aws::start().await;
     let (queue, proxy) = (
@@ -288,6 +290,7 @@ async fn a_message_stays_hidden_while_its_reader_lives(aws: &Aws) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_messages_cross_sqs_in_order_through_faults() {
     if let Some(instance) = crossing::instance() {
         let (port, queue) = instance.broker.split_once(' ').expect("two words");

@@ -114,6 +114,7 @@ fn field_names(payload: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn every_language_gives_the_verdict_of_rust() {
     let (mut cases, mut rng) = (corpus(), Rng::from_env());
     cases

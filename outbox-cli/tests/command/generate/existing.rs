@@ -82,6 +82,7 @@ fn the_relay_enforces_or_lists_every_rule() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn generated_code_agrees_and_keeps_declared_fields_and_digits() {
     let parsed = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
     let mut differences = Vec::new();

@@ -24,6 +24,7 @@ fn schema(more: &Value) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn check_reports_a_stale_file_and_nothing_else_is_overwritten() {
     let project = Project::new(Language::Python);
     assert!(
@@ -84,6 +85,7 @@ async fn check_reports_a_stale_file_and_nothing_else_is_overwritten() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn schema_files_as_editors_save_them_give_the_same_code() {
     let (project, text) = (Project::new(Language::TypeScript), schema_of("class"));
     project.write(FILE, &text);
@@ -120,6 +122,7 @@ async fn schema_files_as_editors_save_them_give_the_same_code() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
     let field = |field: Value| schema(&json!({ "properties": { "name": field } }));
     let contract = |terms: Value| schema(&json!({ "x-outbox-contract": terms }));
@@ -250,6 +253,7 @@ async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn messages_share_equal_types_and_keep_different_ones_apart() {
     let project = Project::new(Language::TypeScript);
     for (topic, kind) in [("a.a", "string"), ("a.b", "string"), ("a.c", "boolean")] {
@@ -284,6 +288,7 @@ fn an_error_describes_the_referenced_variant_that_the_tag_selects() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn a_field_keeps_its_default_when_all_of_adds_a_rule() {
     let project = Project::new(Language::TypeScript);
     let more =
@@ -355,6 +360,7 @@ fn damaged_schemas_are_generated_or_refused_without_a_panic() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn fields_that_differ_from_their_model_get_a_warning() {
     let project = Project::new(Language::Python);
     let lists = (0..63).fold(

@@ -16,6 +16,7 @@ fn with_fields(fields: Value) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn references_find_files_by_path_and_by_id() {
     let project = Project::new(Language::TypeScript);
     project.write(
@@ -69,6 +70,7 @@ async fn references_find_files_by_path_and_by_id() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn references_stay_within_the_named_folders() {
     let project = Project::new(Language::Python);
     project.write("outside/type.json", r#"{"type": "string"}"#);
@@ -96,6 +98,7 @@ async fn references_stay_within_the_named_folders() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn all_errors_are_shown_at_once_with_their_files_and_places() {
     let project = Project::new(Language::Python);
     let fields = json!({
@@ -210,6 +213,7 @@ fn a_small_schema_can_multiply_thousands_of_alternatives() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn rules_beside_references_do_not_multiply_the_output() {
     const LEVELS: usize = 30;
     let link = |n: usize| {
@@ -241,6 +245,7 @@ async fn rules_beside_references_do_not_multiply_the_output() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn a_large_character_class_is_written_once() {
     let project = Project::new(Language::Python);
     let field = |n| {

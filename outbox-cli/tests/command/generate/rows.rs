@@ -20,9 +20,17 @@ use super::{
 use crate::outbox;
 
 on_every_database! {
-    all: [generated_code_writes_the_same_rows_as_rust, three_languages_share_the_order_of_a_key],
+    all: [
+        #[ignore = "needs Node and Python; run scripts/test"]
+        generated_code_writes_the_same_rows_as_rust,
+        #[ignore = "needs Node and Python; run scripts/test"]
+        three_languages_share_the_order_of_a_key,
+    ],
     // The tests use the drivers with their defaults, which include named prepared statements.
-    unpooled: [generated_code_joins_transactions_and_refuses_autocommit],
+    unpooled: [
+        #[ignore = "needs Node and Python; run scripts/test"]
+        generated_code_joins_transactions_and_refuses_autocommit,
+    ],
     // A listener needs a direct connection.
     direct: [generated_code_wakes_the_relay_of_its_table],
 }

@@ -10,6 +10,7 @@ use super::{
 const DIALECTS: [&str; 2] = ["--dialect", "postgres,mysql,sqlite"];
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn typescript_passes_tsc_and_eslint_and_mistakes_fail() {
     let project = Project::generated(Language::TypeScript, &[]).await;
     add_cases(&project, &DIALECTS).await;
@@ -22,6 +23,7 @@ async fn typescript_passes_tsc_and_eslint_and_mistakes_fail() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node and Python; run scripts/test"]
 async fn python_passes_mypy_and_ruff_and_mistakes_fail() {
     let project = Project::generated(Language::Python, &[]).await;
     add_cases(&project, &DIALECTS).await;

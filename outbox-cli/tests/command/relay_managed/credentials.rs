@@ -216,6 +216,7 @@ fn read_packet(client: &mut impl Read) -> Option<Vec<u8>> {
 
 /// Debian's MariaDB has no plugin that asks for cleartext, so a stand-in does.
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn mysql_gets_a_cleartext_password_only_with_the_flag() {
     let pki = Pki::new();
     let chain = vec![CertificateDer::from_pem_file(pki.path("server.pem")).expect("a certificate")];

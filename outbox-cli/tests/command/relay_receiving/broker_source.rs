@@ -16,6 +16,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn records_from_redis_are_passed_on_once_and_in_order_across_versions() {
     let (db, port) = (Db::postgres().await, free_port());
     let (hooks, received) = hooks().await;
@@ -110,6 +111,7 @@ async fn records_from_redis_are_passed_on_once_and_in_order_across_versions() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_messages_cross_two_relays_through_kafka_nats_and_sqs() {
     let (theirs, ours) = (Db::sqlite().await, Db::sqlite().await);
     let (kafka, nats, sqs) = (free_port(), free_port(), free_port());

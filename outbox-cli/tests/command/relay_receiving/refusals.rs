@@ -65,6 +65,7 @@ async fn post(port: u16, headers: &str, body: &str) -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "needs promtool; run scripts/test"]
 async fn refusals_are_counted_logged_once_and_raise_an_alert() {
     let db = Db::sqlite().await;
     let (relay, port) = start(&db, &hooks().await.0).await;

@@ -16,6 +16,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full released"]
 async fn a_released_relay_and_a_current_one_recognize_each_others_positions() {
     tokio::join!(
         take_turns_with("fbb09a8"),
@@ -142,6 +143,7 @@ async fn on_step(_: Step) {}
 static STEPS: outbox::Router = outbox::router![on_step];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full released"]
 async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
     const KEYS: i64 = 30;
     let (db, (hooks, received)) = (Db::postgres().await, hooks().await);

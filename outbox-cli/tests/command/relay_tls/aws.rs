@@ -13,6 +13,7 @@ use super::{Crossing, Pki};
 use crate::relay_brokers::{create_queue, with_aws};
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_sns_and_sqs_use_mutual_tls() {
     let (pki, port, plain) = (Pki::new(), free_port(), free_port());
     let _servers = [aws(plain), pki.terminate(port, plain).await];
@@ -76,6 +77,7 @@ async fn proxy(port: u16) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_profile_supplies_credentials_region_and_ca_behind_a_proxy() {
     let (pki, port, plain) = (Pki::new(), free_port(), free_port());
     let _servers = [aws(plain), pki.terminate(port, plain).await];

@@ -14,6 +14,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn webhooks_use_mutual_tls() {
     let (pki, port, db) = (Pki::new(), free_port(), Db::sqlite().await);
     let (hooks, received) = hooks().await;
@@ -33,6 +34,7 @@ async fn webhooks_use_mutual_tls() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn nats_uses_mutual_tls_and_the_login_in_its_url() {
     let (pki, port) = (Pki::new(), free_port());
     let line = format!(
@@ -74,6 +76,7 @@ async fn nats_uses_mutual_tls_and_the_login_in_its_url() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn redis_uses_mutual_tls_with_files_saved_on_windows() {
     let (pki, port) = (Pki::new(), free_port());
     let line = format!(
@@ -105,6 +108,7 @@ impl Drop for RabbitMq {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn full_rabbitmq_uses_mutual_tls() {
     let (pki, [port, node, mapper]) = (Pki::new(), [(); 3].map(|()| free_port()));
     let folder = pki.path("");

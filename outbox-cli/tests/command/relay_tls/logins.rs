@@ -38,6 +38,7 @@ pub(super) async fn is_refused(kind: &str, shared: &str, source: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_refused_login_fails_a_dry_run() {
     let (folder, redis, nats) = (Pki::new(), free_port(), free_port());
     let _redis = folder
@@ -85,6 +86,7 @@ async fn a_refused_login_fails_a_dry_run() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_error_of_a_sentinel_does_not_reveal_the_message() {
     let (folder, port, db) = (Pki::new(), free_port(), Db::sqlite().await);
     std::fs::write(
@@ -114,6 +116,7 @@ async fn the_error_of_a_sentinel_does_not_reveal_the_message() {
 
 /// Debian's server has no `handshake_first`, so a proxy in front of it begins with the handshake.
 #[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn nats_can_begin_with_the_handshake() {
     let (pki, plain, port, db) = (Pki::new(), free_port(), free_port(), Db::sqlite().await);
     let _server = pki

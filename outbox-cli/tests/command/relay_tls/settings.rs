@@ -6,6 +6,7 @@ use super::{Crossing, Pki};
 use crate::{command, relay_brokers::with_aws};
 
 #[tokio::test]
+#[ignore = "needs openssl; run scripts/test"]
 async fn a_dry_run_refuses_wrong_files_and_ignored_options() {
     let (pki, db) = (Pki::new(), Db::sqlite().await);
     // Each case has a kind of destination, its lines separated by `;`, and the error. `~` is the folder of the certificates.
@@ -99,6 +100,7 @@ async fn verify_ca_fails_a_dry_run() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl; run scripts/test"]
 async fn a_server_certificate_that_is_a_ca_is_explained() {
     let (pki, port) = (Pki::new(), free_port());
     let _server = pki

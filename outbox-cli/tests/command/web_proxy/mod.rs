@@ -12,6 +12,7 @@ use outbox_tests::{
     Db, eventually,
     process::free_port,
     wait::{LONG, within},
+    worker::signal,
 };
 use tempfile::TempDir;
 use tokio::{
@@ -164,9 +165,7 @@ async fn exchange(
 
 /// Sends SIGTERM, and asserts a clean exit and an output without the secret.
 async fn stop(process: Child) {
-    let id = process.id().expect("it runs").to_string();
-    let told = Command::new("kill").args(["-TERM", &id]).status().await;
-    assert!(told.expect("kill runs").success());
+    signal("-TERM", process.id().expect("it runs").into());
     let output = within(LONG, process.wait_with_output())
         .await
         .expect("ends");

@@ -471,6 +471,7 @@ mod postgres {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs a server; run scripts/test"]
     async fn the_store_in_memory_answers_like_the_database() {
         compare(&on_server!(sqlx::PgPool, "OUTBOX_TEST_POSTGRES"), true).await;
     }
@@ -481,6 +482,7 @@ mod mariadb {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs a server; run scripts/test"]
     async fn the_store_in_memory_answers_like_the_database() {
         compare(&on_server!(sqlx::MySqlPool, "OUTBOX_TEST_MARIADB"), false).await;
     }

@@ -122,6 +122,7 @@ mod tests {
         use super::super::*;
 
         #[tokio::test]
+        #[ignore = "needs a server; run scripts/test"]
         async fn all_keys_are_found_after_a_timeout() -> Result<(), Box<dyn std::error::Error>> {
             let url =
                 std::env::var("OUTBOX_TEST_MARIADB").expect("run this test with scripts/test");

@@ -59,6 +59,7 @@ async fn sent(server: SocketAddr, headers: &str, body: &str) -> (u16, Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_repeated_request_is_processed_once() {
     let db = Db::postgres().await;
     prepare(&db).await;

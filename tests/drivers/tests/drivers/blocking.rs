@@ -20,8 +20,9 @@ macro_rules! ask {
 }
 
 macro_rules! tests {
-    ($($name:ident, $database:ident, $connection:ty, $patience:expr $(, $scheme:literal)?;)+) => {$(
+    ($($(#[$ignore:meta])? $name:ident, $database:ident, $connection:ty, $patience:expr $(, $scheme:literal)?;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
+        $(#[$ignore])?
         async fn $name() {
             macro_rules! in_tx {
                 ($db:expr, $commit:literal, |$tx:ident| $work:block) => {{
@@ -45,8 +46,11 @@ macro_rules! tests {
 }
 
 tests! {
+    #[ignore = "needs a server; run scripts/test"]
     a_transaction_of_diesel_on_postgres, postgres, PgConnection, "SET lock_timeout = '10s'";
+    #[ignore = "needs a server; run scripts/test"]
     a_transaction_of_diesel_on_mariadb, mariadb, MysqlConnection, "SET innodb_lock_wait_timeout = 10";
+    #[ignore = "needs a server; run scripts/test"]
     a_transaction_of_diesels_mariadb_backend, mariadb, MariadbConnection, "SET innodb_lock_wait_timeout = 10", "mariadb:";
     // By itself, diesel does not wait for whoever else writes to the file.
     a_transaction_of_diesel_on_sqlite, sqlite, SqliteConnection, "PRAGMA busy_timeout = 10000";
@@ -74,6 +78,7 @@ async fn publish_works_in_a_rusqlite_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_thread_without_a_runtime_publishes() {
     let db = Db::postgres().await;
     prepare(&db).await;

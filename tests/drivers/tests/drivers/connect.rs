@@ -20,11 +20,13 @@ async fn serves_a_relay(db: Db) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_connects_with_a_postgres_url() {
     serves_a_relay(Db::postgres().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_relay_connects_with_a_mariadb_url() {
     serves_a_relay(Db::mariadb().await).await;
 }

@@ -13,6 +13,7 @@ use crate::story::{PAY, ask, prepare, rows, story};
 macro_rules! tests {
     ($($name:ident, $database:ident, $connection:ty $(, $scheme:literal)?;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs a server; run scripts/test"]
         async fn $name() {
             macro_rules! in_tx {
                 ($db:expr, $commit:literal, |$tx:ident| $work:block) => {{
@@ -40,6 +41,7 @@ tests! {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_connection_without_a_transaction_is_refused() {
     let db = Db::postgres().await;
     prepare(&db).await;
@@ -57,6 +59,7 @@ async fn a_connection_without_a_transaction_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_publish_after_a_cancelled_transaction_is_refused() {
     let db = Db::postgres().await;
     prepare(&db).await;
@@ -98,6 +101,7 @@ async fn a_publish_after_a_cancelled_transaction_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lock_timeout_is_retryable() {
     let db = Db::postgres().await;
     let mut holder = db.begin().await;

@@ -5,8 +5,9 @@ use outbox_tests::{Db, recorder::Task};
 use crate::story::{PAY, ask, ended, prepare, rows, story};
 
 macro_rules! tests {
-    ($sea_orm:ident: $($name:ident, $database:ident;)+) => {$(
+    ($sea_orm:ident: $($(#[$ignore:meta])? $name:ident, $database:ident;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
+        $(#[$ignore])?
         async fn $name() {
             use $sea_orm::{ConnectionTrait as _, Database, TransactionTrait as _};
 
@@ -27,7 +28,9 @@ mod version_1 {
     use super::*;
 
     tests! { sea_orm_1:
+        #[ignore = "needs a server; run scripts/test"]
         a_transaction_on_postgres, postgres;
+        #[ignore = "needs a server; run scripts/test"]
         a_transaction_on_mariadb, mariadb;
     }
 }
@@ -36,13 +39,16 @@ mod version_2 {
     use super::*;
 
     tests! { sea_orm:
+        #[ignore = "needs a server; run scripts/test"]
         a_transaction_on_postgres, postgres;
+        #[ignore = "needs a server; run scripts/test"]
         a_transaction_on_mariadb, mariadb;
         a_transaction_on_sqlite, sqlite;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn publish_works_in_a_transaction_borrowed_by_a_closure() {
     use sea_orm::{ConnectionTrait as _, Database, DbErr, TransactionTrait as _};
 

@@ -13,6 +13,7 @@ use crate::story::{PAY, TEXT, ask, ended, story};
 macro_rules! tests {
     ($name:ident, $database:ident, $connection:ty) => {
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs a server; run scripts/test"]
         async fn $name() {
             macro_rules! in_tx {
                 ($db:expr, $commit:literal, |$tx:ident| $work:block) => {{
@@ -47,6 +48,7 @@ impl Enlist for UnitOfWork<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_connection_publishes_only_inside_a_transaction() {
     let db = Db::postgres().await;
     let mut connection = sqlx_0_8::PgConnection::connect(&db.url())
@@ -77,6 +79,7 @@ async fn a_connection_publishes_only_inside_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_publish_announces_its_route_as_with_the_current_sqlx() {
     const LOCK: &str = "SELECT objid::bigint FROM pg_locks WHERE locktype = 'advisory' AND classid = x'6f757462'::int \
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
@@ -132,6 +135,7 @@ async fn a_publish_announces_its_route_as_with_the_current_sqlx() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lock_timeout_on_mariadb_is_retryable() {
     let (db, task) = (Db::mariadb().await, Task::named(TEXT));
     let (keyed, mut holder) = (task.publication().dedup_key("one"), db.begin().await);

@@ -24,6 +24,7 @@ macro_rules! in_tx {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn publish_works_in_a_tokio_postgres_transaction() {
     story!(Db::postgres().await, in_tx, ask);
 }
@@ -43,6 +44,7 @@ macro_rules! in_pooled_tx {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn publish_works_in_a_deadpool_postgres_transaction() {
     story!(Db::postgres().await, in_pooled_tx, ask);
 }

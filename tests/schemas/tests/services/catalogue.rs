@@ -60,6 +60,7 @@ fn the_page_shows_who_reads_each_field_and_keeps_names_as_text() {
 }
 
 #[test]
+#[ignore = "needs AsyncAPI's schema from npm; run scripts/test"]
 fn the_document_is_valid_asyncapi_and_describes_the_payloads() {
     let path = std::env::var("OUTBOX_TEST_ASYNCAPI").expect("scripts/test names the schema's file");
     let schema: Value =

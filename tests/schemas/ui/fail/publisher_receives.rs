@@ -2,7 +2,7 @@
 
 use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
 
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = publisher)]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json", role = publisher)]
 struct Placed {
     customer: String,
     lines: Vec<String>,

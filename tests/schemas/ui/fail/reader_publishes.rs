@@ -1,6 +1,6 @@
 // A message that is only read may lack fields, so it has no `publish`.
 
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = reader)]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json", role = reader)]
 struct OrderPlaced {
     quantity: u32,
 }

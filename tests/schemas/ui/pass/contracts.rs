@@ -12,7 +12,7 @@ pub struct Line {
 }
 
 /// Reads only some fields.
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = reader)]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json", role = reader)]
 pub struct Counted {
     pub quantity: u64,
     #[serde(default)]
@@ -20,7 +20,7 @@ pub struct Counted {
 }
 
 /// Has other names for the fields.
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = reader)]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json", role = reader)]
 #[serde(rename_all = "lowercase")]
 pub struct Renamed {
     #[serde(rename = "customer")]
@@ -41,7 +41,7 @@ pub struct Renamed {
 pub struct Note(String);
 
 /// Reads and publishes all fields.
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = publisher)]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json", role = publisher)]
 pub struct Published {
     #[outbox(key)]
     pub customer: Uuid,
@@ -50,7 +50,7 @@ pub struct Published {
 }
 
 /// Reads and publishes.
-#[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json")]
+#[outbox::message(topic = "orders.placed", schema = "ui/contracts/orders.placed.v1.json")]
 pub struct Whole {
     #[outbox(key)]
     pub customer: Uuid,

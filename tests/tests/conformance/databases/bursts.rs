@@ -16,7 +16,12 @@ use outbox_tests::{
 use crate::support::insert;
 
 on_every_database! {
-    all: [a_burst_after_a_quiet_hour_is_drained, what_a_burst_leaves_is_purged],
+    all: [
+        #[ignore = "must run alone; run scripts/test"]
+        a_burst_after_a_quiet_hour_is_drained,
+        #[ignore = "must run alone; run scripts/test"]
+        what_a_burst_leaves_is_purged,
+    ],
     // SQLite's query plans are checked statement by statement, in the tests next to the store.
     mariadb: [no_operation_scans_all_rows_of_a_burst, an_ordered_topic_scans_no_retained_rows],
 }

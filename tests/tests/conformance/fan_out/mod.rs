@@ -2,4 +2,4 @@
 
 mod amendments;
 mod subscribers;
-pub(crate) mod subscriptions;
+mod subscriptions;

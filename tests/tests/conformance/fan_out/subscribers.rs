@@ -23,9 +23,11 @@ use outbox_tests::{
 use uuid::Uuid;
 
 use crate::{
-    fan_out::subscriptions::{pause, record_an_unnamed_handler, resume, subscribers},
     relay::damaged::{curse, lift_the_curse},
-    support::{all_delivered, delivered, drained, insert, insert_expired, rows_at, rows_left},
+    support::{
+        all_delivered, delivered, drained, insert, insert_expired, pause,
+        record_an_unnamed_handler, resume, rows_at, rows_left, subscribers,
+    },
 };
 
 on_every_database! {

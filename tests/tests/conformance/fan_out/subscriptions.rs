@@ -12,7 +12,10 @@ use outbox_tests::{
     wait::{LONG, millis, secs},
 };
 
-use crate::support::{delivered, drained, in_state, insert, rows_at, rows_left};
+use crate::support::{
+    delivered, drained, in_state, insert, pause, record_an_unnamed_handler, resume, rows_at,
+    rows_left, subscribers,
+};
 
 on_every_database! {
     all: [
@@ -35,28 +38,6 @@ on_every_database! {
 
 async fn stats(db: &Db) -> Stats {
     each!(db, pool => db.outbox().stats(pool).await).expect("counts")
-}
-
-pub(crate) async fn subscribers(db: &Db) -> Vec<String> {
-    let listed = each!(db, pool => db.outbox().subscribers(pool).await).expect("lists");
-    listed
-        .into_iter()
-        .map(|subscriber| subscriber.place)
-        .collect()
-}
-
-/// Builds a relay with an unnamed handler and drops it. The topic's first named subscriber then also subscribes that handler.
-pub(crate) async fn record_an_unnamed_handler(db: &Db) {
-    drop(relay!(db, PLAIN, Team::succeeding()));
-}
-
-pub(crate) async fn pause(db: &Db, topic: &str) -> bool {
-    let paused = each!(db, pool => db.outbox().pause(pool, topic, Some("a bad release")).await);
-    paused.expect("pauses")
-}
-
-pub(crate) async fn resume(db: &Db, topic: &str) -> bool {
-    each!(db, pool => db.outbox().resume(pool, topic).await).expect("resumes")
 }
 
 async fn paused(db: &Db) -> Vec<String> {
@@ -440,27 +421,4 @@ async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
     assert_eq!(drain(relay!(role, MAILER, team)).await, 0);
     db.execute("DROP OWNED BY relay_of_01; DROP ROLE relay_of_01")
         .await;
-}
-
-/// A relay registers a named subscriber and an operator manages it, each with only its own privileges.
-pub(crate) async fn rights_are_enough(relay: &Db, operator: &Db) {
-    record_an_unnamed_handler(relay).await;
-    let team = Team::succeeding();
-    let mailer = relay!(relay, MAILER, team);
-    drained(&mailer).await;
-    assert_eq!(
-        subscribers(operator).await,
-        ["lab.task@", "lab.task@mailer"]
-    );
-    assert!(pause(operator, TASK).await);
-    assert!(resume(operator, TASK).await);
-    each!(operator, pool => {
-        let outbox = operator.outbox();
-        let replay = outbox.replay(pool, "lab.task@mailer", SystemTime::UNIX_EPOCH);
-        replay.await.expect("replays");
-        outbox.hand_over(pool, "lab.task@mailer", "post").await.expect("hands over");
-        outbox.unsubscribe(pool, "lab.task@post").await.expect("ends");
-        outbox.unsubscribe_all(pool, TASK).await.expect("ends");
-    });
-    assert_eq!(subscribers(operator).await, [""; 0]);
 }

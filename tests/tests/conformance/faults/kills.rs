@@ -18,7 +18,10 @@ use outbox_tests::{
 };
 use uuid::Uuid;
 
-on_every_database![twenty_kills_lose_nothing];
+on_every_database![
+    #[ignore = "takes long; run scripts/test --full sqlite"]
+    twenty_kills_lose_nothing,
+];
 
 const KILLS: usize = 20;
 

@@ -12,10 +12,7 @@ use outbox_tests::{
     wait::{LONG, secs},
 };
 
-use crate::{
-    fan_out::subscriptions::{pause, resume},
-    support::{all_delivered, delivered, drained},
-};
+use crate::support::{all_delivered, delivered, drained, pause, resume};
 
 on_every_database! {
     all: [

@@ -10,10 +10,7 @@ use outbox_tests::{
     wait::{LONG, millis, within},
 };
 
-use crate::{
-    fan_out::subscriptions::{pause, resume},
-    support::{drained, rows_left},
-};
+use crate::support::{drained, pause, resume, rows_left};
 
 on_every_database! {
     all: [

@@ -27,7 +27,9 @@ use crate::support::{in_state, rows_left};
 
 on_every_database! {
     all: [
+        #[ignore = "must run alone; run scripts/test"]
         no_fault_breaks_the_order,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         no_fault_breaks_the_order_of_a_subscriber,
         prefetched_messages_of_killed_relays_keep_their_attempts,
         a_poison_message_runs_alone_once_and_is_then_dead_lettered,

@@ -24,9 +24,8 @@ use outbox_tests::{
 use tokio::sync::Mutex;
 
 use crate::{
-    fan_out::subscriptions::{pause, resume, subscribers},
     relay::damaged::{curse, lift_the_curse},
-    support::{all_delivered, drained},
+    support::{all_delivered, drained, pause, resume, subscribers},
 };
 
 on_every_database! {
@@ -34,6 +33,7 @@ on_every_database! {
         each_subscriber_is_ordered_independently,
         a_blocked_key_stays_blocked_when_a_subscriber_joins,
         messages_in_flight_stay_first_when_a_subscriber_joins,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         relays_that_come_and_go_keep_the_order,
         plain_sql_messages_reach_all_ordered_subscribers,
         a_newer_relay_gets_the_versions_that_the_lane_holder_cannot_read,

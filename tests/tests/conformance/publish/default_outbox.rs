@@ -1,4 +1,4 @@
-//! A program sets its default outbox. These tests rely on nextest, which gives each of them a process of its own.
+//! A program sets its default outbox. The default belongs to the process, so a test that sets it needs one of its own.
 
 use outbox::{
     Outbox, Relay, Seal, SealError, Sealed,
@@ -6,6 +6,7 @@ use outbox::{
 };
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
+    process::has_run_in_own_process,
     recorder::{TASKS, Task},
 };
 
@@ -15,6 +16,9 @@ on_every_database![
 ];
 
 async fn the_short_forms_use_the_outbox_that_was_set(db: Db) {
+    if has_run_in_own_process() {
+        return;
+    }
     let (recorder, task) = (Recorder::succeeding(), Task::named("task"));
     // The explicit forms are no use of the default.
     let explicit = db.outbox_builder().build().expect("valid");
@@ -68,6 +72,9 @@ async fn the_error_for_a_missing_table_names_another_table_first(db: Db) {
 
 #[test]
 fn the_default_cannot_change_after_its_first_use() {
+    if has_run_in_own_process() {
+        return;
+    }
     Outbox::default().set_default().expect("equal");
     let other = Outbox::builder().table("messages").build().expect("valid");
     let error = other.set_default().expect_err("too late");
@@ -94,6 +101,9 @@ impl Seal for Xor {
 
 #[test]
 fn a_sealed_default_can_be_set_again_only_with_the_same_key() {
+    if has_run_in_own_process() {
+        return;
+    }
     let set = |key| Outbox::builder().seal(Xor(key)).build()?.set_default();
     assert_eq!([1, 1, 2].map(|key| set(key).is_ok()), [true, true, false]);
     assert!(

@@ -18,6 +18,6 @@ mod raw_rows;
 mod recurring;
 mod recurring_patterns;
 mod replacements;
-pub(crate) mod seals;
+mod seals;
 mod transactions;
 mod versions;

@@ -13,9 +13,13 @@ use crate::support::all_delivered;
 
 on_every_database! {
     unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         the_documented_statements_publish,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         optional_columns_reach_the_handler,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         table_constraints_reject_invalid_plain_sql_rows,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         a_rollback_undoes_a_plain_sql_publish,
     ],
     direct: [

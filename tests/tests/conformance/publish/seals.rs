@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use outbox::{Delivery, HandlerError, Publish, Router, State, testing};
+use outbox::{HandlerError, Publish, Router, testing};
 use outbox_tests::{
     Db, Recorder,
     broker::{Broker, FORWARDS},
     each,
     keys::Keys,
     on_every_database,
-    recorder::{TASK, TASKS, Task},
+    recorder::{IN_ORDER, Step, TASK, TASKS, Task},
     relay,
     team::{self, Team, once},
 };
@@ -32,14 +32,6 @@ on_every_database! {
         neither_version_nor_payload_decides_whether_a_message_is_sealed, a_seal_that_panics_costs_no_attempt],
 }
 
-/// A task on an ordered topic, without validation rules.
-#[outbox::message(topic = "lab.task", ordered)]
-pub(crate) struct Step {
-    pub(crate) name: String,
-    #[outbox(key)]
-    pub(crate) number: i64,
-}
-
 fn step(name: &str) -> Step {
     Step {
         name: name.to_owned(),
@@ -54,17 +46,6 @@ struct Unchecked {
     #[outbox(tenant)]
     number: i64,
 }
-
-#[outbox::handler]
-async fn take(
-    step: Step,
-    State(recorder): State<Recorder>,
-    delivery: Delivery,
-) -> Result<(), HandlerError> {
-    recorder.run(step.name, step.number, delivery).await
-}
-
-pub(crate) static IN_ORDER: Router<Recorder> = outbox::router![take];
 
 async fn assert_sealed(db: &Db) {
     let rows = db.rows("1 = 1").await;

@@ -15,6 +15,7 @@ use super::{
 on_every_database! {
     sqlite: [
         the_parts_are_found_after_any_decoding,
+        #[ignore = "must run alone; run scripts/test"]
         a_body_that_hides_its_topic_is_not_ignored,
         a_decode_function_gets_the_original_bytes_and_provides_the_id,
         cloud_events_are_read_as_their_bindings_say,

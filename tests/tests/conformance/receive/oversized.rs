@@ -15,7 +15,10 @@ on_every_database! {
         a_record_above_16_mib_is_truncated_and_reported,
     ],
     mariadb: [a_record_above_the_packet_size_is_truncated_and_reported],
-    sqlite: [a_record_of_16_mib_is_kept_whole],
+    sqlite: [
+        #[ignore = "must run alone; run scripts/test"]
+        a_record_of_16_mib_is_kept_whole,
+    ],
 }
 
 const MIB: usize = 1024 * 1024;

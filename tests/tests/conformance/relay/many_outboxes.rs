@@ -15,7 +15,7 @@ use outbox_tests::{
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     each, eventually, on_every_database,
     orders::Orders,
-    recorder::{TASKS, Task},
+    recorder::{IN_ORDER, Step, TASKS, Task},
     relay,
     team::{self, Team, once},
     try_relay,
@@ -23,10 +23,7 @@ use outbox_tests::{
     worker::{Settings, Workers},
 };
 
-use crate::{
-    publish::seals::{IN_ORDER, Step},
-    support::{all_delivered, drained, names, rows_left, troubled},
-};
+use crate::support::{all_delivered, drained, names, rows_left, troubled};
 
 on_every_database! {
     all: [

@@ -8,7 +8,7 @@ use outbox_tests::{
     Db, Recorder,
     broker::{Broker, FORWARDS},
     each, eventually, on_every_database,
-    recorder::{OTHER_TASK, TASK, TASKS, Task, run_errand},
+    recorder::{IN_ORDER, OTHER_TASK, TASK, TASKS, Task, run_errand},
     relay,
     team::{self, Team, once},
     try_relay,
@@ -208,7 +208,7 @@ async fn each_subscriber_gets_the_messages_of_tenants(db: Db) {
 async fn a_topic_with_tenants_can_become_ordered(db: Db) {
     flood(&db, 1).await;
     let recorder = Recorder::succeeding();
-    drained(&relay!(db, crate::publish::seals::IN_ORDER, recorder; tenants(TASK))).await;
+    drained(&relay!(db, IN_ORDER, recorder; tenants(TASK))).await;
     assert_eq!(names(&recorder), ["42", "a"]);
 }
 

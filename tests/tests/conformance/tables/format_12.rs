@@ -14,7 +14,12 @@ use super::{
 use crate::receive::log::Log;
 
 on_every_database! {
-    unpooled: [released_tables_are_upgraded_by_the_library, released_tables_are_upgraded_by_the_printed_scripts],
+    unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_are_upgraded_by_the_library,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_are_upgraded_by_the_printed_scripts,
+    ],
 }
 
 messages! {

@@ -15,7 +15,10 @@ use super::{
 use crate::receive::log::Log;
 
 on_every_database! {
-    unpooled: [released_tables_are_opened_whole],
+    unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_are_opened_whole,
+    ],
 }
 
 #[outbox::event(prefix = "returns", ordered, key = Self::who)]

@@ -10,9 +10,13 @@ use super::{
 
 on_every_database! {
     unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_are_upgraded_by_the_library,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_are_upgraded_by_the_printed_scripts,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_survive_the_way_down_and_up,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_are_upgraded_after_each_partial_upgrade,
     ],
     mariadb: [released_tables_are_upgraded_after_any_statement_was_the_last],

@@ -12,7 +12,12 @@ use outbox_tests::{
 use super::upgrades::{go_down, run_by_client, script, scripts, upgrade, versions};
 
 on_every_database! {
-    unpooled: [a_gap_is_reported_and_migrate_fills_it, an_upgrade_script_refuses_to_leave_a_gap],
+    unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        a_gap_is_reported_and_migrate_fills_it,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        an_upgrade_script_refuses_to_leave_a_gap,
+    ],
 }
 
 async fn a_gap_is_reported_and_migrate_fills_it(db: Db) {

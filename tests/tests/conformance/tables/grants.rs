@@ -10,13 +10,16 @@ use outbox_tests::{
     recorder::{TASK, TASKS, Task},
     relay,
     roles::TestRole,
+    team::{MAILER, Team},
     wait::{LONG, millis, secs},
 };
 
 use crate::{
-    fan_out::subscriptions,
     receive::redrives::receive_with_roles,
-    support::{delivered, drained, in_state, insert, old_traces},
+    support::{
+        delivered, drained, in_state, insert, old_traces, pause, record_an_unnamed_handler, resume,
+        subscribers,
+    },
 };
 
 on_every_database! {
@@ -117,7 +120,7 @@ async fn work_as(db: &Db, [publisher, relay, operator, auditor, privacy]: [Db; 5
     );
     let journal = each!(auditor, pool => outbox.journal(pool).list().await);
     assert_eq!(journal.expect("lists").len(), 4);
-    subscriptions::rights_are_enough(&relay, &operator).await;
+    subscribe_with_roles(&relay, &operator).await;
     each!(privacy, pool => outbox.erase(pool, TASK, "ok").await).expect("erases");
 
     db.execute("DELETE FROM outbox; DELETE FROM outbox_pauses")
@@ -212,4 +215,27 @@ async fn the_printed_grants_cover_everything_that_a_relay_records(db: Db) {
         .await;
     }
     running.shutdown().await.expect("stops");
+}
+
+/// A relay registers a named subscriber and an operator manages it, each with only its own privileges.
+async fn subscribe_with_roles(relay: &Db, operator: &Db) {
+    record_an_unnamed_handler(relay).await;
+    let team = Team::succeeding();
+    let mailer = relay!(relay, MAILER, team);
+    drained(&mailer).await;
+    assert_eq!(
+        subscribers(operator).await,
+        ["lab.task@", "lab.task@mailer"]
+    );
+    assert!(pause(operator, TASK).await);
+    assert!(resume(operator, TASK).await);
+    each!(operator, pool => {
+        let outbox = operator.outbox();
+        let replay = outbox.replay(pool, "lab.task@mailer", SystemTime::UNIX_EPOCH);
+        replay.await.expect("replays");
+        outbox.hand_over(pool, "lab.task@mailer", "post").await.expect("hands over");
+        outbox.unsubscribe(pool, "lab.task@post").await.expect("ends");
+        outbox.unsubscribe_all(pool, TASK).await.expect("ends");
+    });
+    assert_eq!(subscribers(operator).await, [""; 0]);
 }

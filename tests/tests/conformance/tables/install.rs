@@ -10,8 +10,11 @@ use super::upgrades::{go_down, run, run_by_client, script, scripts, upgrade, ver
 
 on_every_database! {
     unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         an_install_gives_the_same_tables_as_the_migrations,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         installed_tables_can_be_taken_back_and_upgraded_again,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         the_install_script_refuses_older_tables,
     ],
     mariadb: [

@@ -16,7 +16,12 @@ use super::upgrades::{run_by_client, scripts};
 use crate::{publish::plain_sql::run, support::all_delivered};
 
 on_every_database! {
-    unpooled: [released_tables_open_whole, released_tables_open_whole_after_the_printed_scripts],
+    unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_open_whole,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_open_whole_after_the_printed_scripts,
+    ],
     // The pooler uses one role for all connections.
     direct: [the_released_privileges_are_sufficient_after_the_upgrade]
 }

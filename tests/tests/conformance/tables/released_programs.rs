@@ -29,17 +29,29 @@ use crate::support::{all_delivered, drained, insert, names, rows_left};
 
 on_every_database! {
     unpooled: [
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         released_programs_publish_during_and_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         released_programs_keep_their_order_tenants_seals_expiry_and_replacements,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         released_programs_are_refused_when_they_restart,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_with_a_listener_claims_nothing_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_stops_in_the_middle_of_a_backlog,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_purges_nothing_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_that_was_frozen_changes_nothing,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_command_changes_nothing_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_delivers_after_the_way_back,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_of_format_12_continues_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         a_released_relay_of_format_13_continues_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
         the_latest_released_relay_continues_after_the_upgrade,
     ],
     servers: [

@@ -12,7 +12,12 @@ use outbox_tests::{
 use super::upgrades::{run_by_client, script, upgrade};
 
 on_every_database! {
-    unpooled: [rows_keep_their_keys_and_their_order, a_table_named_outbox_is_taken_over],
+    unpooled: [
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        rows_keep_their_keys_and_their_order,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        a_table_named_outbox_is_taken_over,
+    ],
     // The pooler uses one role for all connections.
     direct: [the_script_names_the_grant_that_the_old_writers_need, rows_of_one_transaction_keep_their_order_despite_random_ids],
 }

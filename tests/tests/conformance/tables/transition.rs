@@ -20,6 +20,7 @@ on_every_database! {
         a_row_inserted_as_delivered_has_no_lane_or_share,
         a_new_database_has_no_transition,
         the_transition_does_not_end_while_an_older_relay_runs,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         the_way_back_names_data_that_format_6_cannot_hold,
     ],
     mariadb: [

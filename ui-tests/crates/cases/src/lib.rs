@@ -49,8 +49,6 @@ pub struct Cases {
     package: PathBuf,
     /// The folder that cargo compiles packages in, and that paths of their files start at.
     workspace: PathBuf,
-    /// What a case's `CARGO_MANIFEST_DIR` is.
-    manifest: PathBuf,
     scratch: PathBuf,
     compiler: String,
     arguments: Vec<String>,
@@ -72,18 +70,10 @@ impl Cases {
         Self {
             package: package.into(),
             workspace: workspace.expect("a workspace has a lock file").into(),
-            manifest: package.into(),
             scratch: scratch.into(),
             compiler: (*compiler).to_owned(),
             arguments: arguments.iter().map(|&one| one.to_owned()).collect(),
         }
-    }
-
-    /// Compiles cases as if their `Cargo.toml` stood in this folder of the package.
-    #[must_use]
-    pub fn manifest_in(mut self, folder: &str) -> Self {
-        self.manifest = self.package.join(folder);
-        self
     }
 
     /// Compiles cases with the dependencies that the package has when it is built by itself. Among others, its test
@@ -225,7 +215,7 @@ impl Cases {
             .args(["--error-format=json", "--diagnostic-width=140"])
             .args(["--allow=dead_code", "--emit", emit, "--out-dir"])
             .args([folder, case])
-            .env("CARGO_MANIFEST_DIR", &self.manifest)
+            .env("CARGO_MANIFEST_DIR", &self.package)
             .current_dir(&self.workspace)
             .output()
             .expect("the compiler starts")

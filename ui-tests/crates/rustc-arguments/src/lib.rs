@@ -7,8 +7,6 @@ use proc_macro::{Delimiter, Group, Literal, Punct, Spacing, TokenStream, TokenTr
 #[proc_macro]
 pub fn rustc_arguments(_: TokenStream) -> TokenStream {
     let compiler = std::env::current_exe().expect("the compiler has a path");
-    // With `scripts/test --lint` this runs in clippy-driver, whose diagnostics differ from those that users see.
-    let compiler = compiler.with_file_name(format!("rustc{}", std::env::consts::EXE_SUFFIX));
     let compiler = compiler.into_os_string().into_string();
     let mut told = vec![compiler.expect("the compiler's path is Unicode")];
     let mut arguments = std::env::args().skip(1);

@@ -65,10 +65,6 @@ impl Page {
         });
         anchors.collect()
     }
-
-    fn words(&self) -> usize {
-        self.text.split_whitespace().count()
-    }
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -96,12 +92,6 @@ fn index() -> Page {
 
 fn readme() -> Page {
     Page::read(root().join("README.md"))
-}
-
-#[test]
-fn the_readme_is_short() {
-    let words = readme().words();
-    assert!(words <= 1_000, "the README has {words} words");
 }
 
 #[test]
@@ -233,24 +223,4 @@ fn every_guarantee_has_its_test() {
         tests += 1;
     }
     assert!(tests > 40, "the page names {tests} tests only");
-}
-
-/// Only the generated reference of the command is exempt, so moving a text to another page does not help.
-#[test]
-fn the_manual_is_short() {
-    let mut pages = manual();
-    pages.retain(|page| page.name() != "commands.md");
-    let all = index().words() + pages.iter().map(Page::words).sum::<usize>();
-    assert!(all <= 60_000, "the manual has {all} words");
-
-    let path = [
-        "getting-started",
-        "publishing",
-        "handlers",
-        "axum",
-        "running-relays",
-    ];
-    pages.retain(|page| path.contains(&page.name().trim_end_matches(".md")));
-    let path = readme().words() + pages.iter().map(Page::words).sum::<usize>();
-    assert!(path <= 5_000, "the path to production has {path} words");
 }

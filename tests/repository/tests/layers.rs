@@ -43,7 +43,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn no_folder_imports_one_that_imports_it() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../outbox/src");
     let lib = fs::read_to_string(src.join("lib.rs")).expect("lib.rs");
     let lists = lib.split("pub use self::{").skip(1);
     let exported: BTreeMap<&str, &str> = lists

@@ -37,7 +37,7 @@ const COPIES: [(&str, &[&str]); 5] = [
 ];
 
 fn repository() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 #[test]
@@ -57,6 +57,7 @@ fn copies_are_equal() {
 }
 
 #[test]
+#[ignore = "needs git; run scripts/test"]
 fn no_file_is_a_link() {
     let listed = Command::new("git")
         .args(["ls-files", "--stage"])

@@ -6,12 +6,10 @@ use std::collections::BTreeMap;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
 /// The recorded metrics, by name and labels: the value of each counter and gauge, and the number of samples in each histogram.
-pub(crate) type Told = BTreeMap<String, f64>;
+pub type Told = BTreeMap<String, f64>;
 
 /// Runs a test with its metrics recorded, and returns their final values.
-pub(crate) async fn recorded<F: Future<Output = ()>>(
-    test: impl FnOnce() -> F + Send + 'static,
-) -> Told {
+pub async fn recorded<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) -> Told {
     let run = move || {
         let recorder = DebuggingRecorder::new();
         let snapshotter = recorder.snapshotter();

@@ -48,7 +48,7 @@ const TOGETHER: [&str; 5] = [
 
 /// The folder of the workspace.
 fn root() -> PathBuf {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     root.canonicalize().expect("the workspace")
 }
 
@@ -158,6 +158,7 @@ fn the_consumer_has_each_feature_of_the_library() {
 }
 
 #[test]
+#[ignore = "needs the crates of all drivers; run scripts/test"]
 fn no_feature_pulls_in_another_driver() {
     for feature in features("outbox") {
         brings_only(&[&feature]);
@@ -166,6 +167,7 @@ fn no_feature_pulls_in_another_driver() {
 
 /// Each build takes half a minute. So only `scripts/test --full` has one for each feature beside the databases.
 #[test]
+#[ignore = "takes minutes; run scripts/test --full features"]
 fn no_feature_needs_a_database_that_it_does_not_name() {
     compiles("");
     DATABASES.into_iter().for_each(compiles);
@@ -179,6 +181,7 @@ fn no_feature_needs_a_database_that_it_does_not_name() {
 }
 
 #[test]
+#[ignore = "takes minutes; run scripts/test --full features"]
 fn features_go_together() {
     TOGETHER.into_iter().for_each(compiles);
     let features = features("outbox");
@@ -187,34 +190,34 @@ fn features_go_together() {
     compiles(&all.join(","));
 }
 
-/// Not the library's features but those of its dependencies: each set of them costs a build.
+/// Cargo compiles a package again for each set of its features, so `cargo test` and `scripts/test` must ask for the same ones.
 #[test]
+#[ignore = "needs the crates of all drivers and brokers; run scripts/test"]
 fn each_dependency_is_built_once() {
     let shared = dependencies(&[
         "--workspace",
-        "--exclude=outbox-schema-tests",
+        "--exclude=outbox-drivers-tests",
         "--features=outbox-cli/brokers",
     ]);
     let is_shared = |package: &str| shared.iter().any(|(shared, _)| shared == package);
-    let library = ["-poutbox", "-poutbox-schema-tests"];
-    for build in [
-        &["-poutbox-schema-tests"][..],
-        &["-poutbox-featureless"],
-        &library,
-    ] {
+    let default_members = &[][..];
+    for build in [default_members, &["-poutbox"], &["-poutbox-featureless"]] {
         let mut other = dependencies(build);
+        if build == ["-poutbox-featureless"] {
+            other.retain(|(package, _)| !package.starts_with("outbox"));
+        }
         other.retain(|(package, features)| {
             is_shared(package) && !shared.contains(&(package.clone(), features.clone()))
         });
         assert!(
             other.is_empty(),
             "{build:?} compiles these again, with the features in brackets; ask for more of them in \
-             tests/workspace-hack/Cargo.toml: {other:#?}"
+             tests/workspace-hack/Cargo.toml, or for the library in tests/Cargo.toml and outbox/Cargo.toml: {other:#?}"
         );
     }
 }
 
-/// The packages from a registry in a build, with their features.
+/// The packages of a build, with their features.
 fn dependencies(build: &[&str]) -> BTreeSet<(String, String)> {
     let mut arguments = vec![
         "tree",
@@ -224,8 +227,7 @@ fn dependencies(build: &[&str]) -> BTreeSet<(String, String)> {
     ];
     arguments.extend(build);
     let tree = cargo(&root(), &arguments);
-    let lines = tree.lines().filter(|line| !line.contains("(/"));
-    let packages = lines.filter_map(|line| line.split_once(" ["));
+    let packages = tree.lines().filter_map(|line| line.split_once(" ["));
     packages
         .map(|(package, features)| {
             let package = package.trim_end_matches(" (proc-macro)").to_owned();

@@ -1,0 +1,1 @@
+//! Checks of the texts, manifests and imports of the repository. They are in `tests/`.
