@@ -140,7 +140,10 @@ pub(crate) use self::{
     publish::{Due, Envelope, On, insert},
     server::{ServerId, ServerStatus},
     session::{Limits, Session},
-    settle::{Address, CommitReport, FailureText, LeaseId, Renewed, Settlement, Settles, Verdict},
+    settle::{
+        Address, AttemptEnd, AttemptFailure, CommitReport, FailureText, LeaseId, Renewed,
+        Settlement, Settles, Verdict,
+    },
     subscribers::{FanOut, FansOut, OrderedFanOut},
     table::Table,
     time::{DbTime, micros},

@@ -62,6 +62,9 @@ pub(crate) struct Settlement {
     /// The key, if the topic is ordered.
     pub(crate) key: Option<LaneKey>,
     pub(crate) verdict: Verdict,
+    /// The index of the row's route in its relay.
+    pub(crate) route: usize,
+    pub(crate) attempt_end: AttemptEnd,
     /// Whether the message expired before the attempt, in which case the outcome says nothing about its handler.
     pub(crate) has_expired: bool,
     /// Whether the message was not attempted because it waits for another topic of its order group.
@@ -71,6 +74,30 @@ pub(crate) struct Settlement {
     /// Whether the response to an earlier try was lost. If the row is not found, that try may have settled it.
     pub(crate) is_resent: bool,
     pub(crate) commit_report: Option<CommitReport>,
+}
+
+/// What an attempt says about its handler. The verdict can't tell: a delay, for example, can follow an outage or no call at all.
+#[derive(Debug, Clone, Default)]
+pub(crate) enum AttemptEnd {
+    /// Nothing: the handler was not called, was interrupted, or has postponed the message.
+    #[default]
+    Neutral,
+    Succeeded,
+    Failed(AttemptFailure),
+    /// The handler has settled the message in a transaction of its own, and only the table shows whether that has committed. The
+    /// attempt has succeeded if the settle finds the row gone. Otherwise the verdict and this failure apply.
+    Undecided(AttemptFailure),
+}
+
+/// How a failure counts.
+#[derive(Debug, Clone)]
+pub(crate) enum AttemptFailure {
+    /// It uses one of the message's attempts.
+    Counted,
+    /// It uses none, because the relay has stepped back. This is its error.
+    Excused(Box<str>),
+    /// It uses none, because the handler is unavailable. The next call is after this time.
+    Outage(Duration),
 }
 
 /// Reports to a waiting task whether the handler's own transaction had already settled the message.

@@ -11,7 +11,6 @@ use tracing::Instrument as _;
 
 use super::{
     batches::grouped,
-    leased::Leased,
     rows::{CallRows, Joining},
     user_code::out_of_time,
 };
@@ -72,9 +71,9 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let _slots = loop {
         tokio::select! {
             biased;
-            () = run.stop.cancelled() => return rows.settle_all(Leased::release),
+            () = run.stop.cancelled() => return rows.release_all(),
             slots = &mut start => break slots,
-            () = &mut overdue => return rows.settle_all(Leased::release),
+            () = &mut overdue => return rows.release_all(),
             () = rows.lease_over() => {
                 if !rows.drop_over() {
                     return;
@@ -94,12 +93,12 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         .as_ref()
         .map(|row| row.leased.delay(now - row.claimed_at));
     let Some(admitted) = served.availability.admit(now) else {
-        return rows.settle_all(Leased::release);
+        return rows.release_all();
     };
     if admitted.is_trial() {
         // A trial uses a single message.
         for number in first + 1..rows.all.len() {
-            rows.settle(number, Leased::release);
+            rows.settle(number, |leased| leased.release());
         }
     }
     let (answers, mut answered) = mpsc::unbounded_channel();
@@ -159,7 +158,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         Ended::Panicked(panic) => run.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return,
-        Ended::Killed => return rows.settle_all(Leased::interrupted),
+        Ended::Killed => return rows.settle_all(|leased| leased.interrupted()),
     };
     let chance = rows.chance;
     rows.settle_all(|leased| run.failed(served, leased, &failed, chance));

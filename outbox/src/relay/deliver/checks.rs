@@ -4,7 +4,7 @@
 //! [`Leased::open_payload`] once the handler's availability has admitted it. A row that can never be delivered therefore does not use
 //! up a trial during an outage.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::time::Instant;
 
@@ -53,7 +53,9 @@ impl Leased {
         }
         let (run, row) = (&self.run, &self.row);
         let candidate = Candidate {
+            message: row.id,
             subject: self.subject(),
+            version: run.setup.served[self.route].version,
             attempt: row.attempts,
             max_attempts: run.setup.served[self.route].retry.max_attempts,
             due_at: row.due_at,
@@ -120,7 +122,8 @@ impl Leased {
         if !self.is_sealed || !seal::looks_sealed(&self.row.payload) {
             return Ok(());
         }
-        let (run, seal) = (&self.run, self.run.setup.outbox.settings().seal.as_ref());
+        let run = Arc::clone(&self.run);
+        let seal = run.setup.outbox.settings().seal.as_ref();
         self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
             let text = error.to_string();
             match error.is_missing_key {

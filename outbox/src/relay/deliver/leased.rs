@@ -25,7 +25,7 @@ use crate::{
         status::counts::add,
     },
     row::lane::LaneKey,
-    store::{Claimed, CommitReport, LeaseId, Settlement, Verdict},
+    store::{AttemptEnd, Claimed, CommitReport, LeaseId, Settlement, Verdict},
 };
 
 /// Ten times as long as a row that was claimed ahead is expected to wait.
@@ -52,6 +52,8 @@ pub(crate) struct Leased {
     /// Set only in an order group.
     pub(crate) place: Option<Arc<Place>>,
     pub(super) expiring: Option<Box<Expiring>>,
+    /// Set together with the verdict of a call.
+    pub(super) attempt_end: AttemptEnd,
     /// The message expired and was not attempted.
     pub(super) has_expired: bool,
     /// The message was not attempted, because it waits for another topic of its order group.
@@ -99,6 +101,7 @@ impl Leased {
             run: Arc::clone(run),
             route,
             expiring: Expiring::of(&row).map(Box::new),
+            attempt_end: AttemptEnd::Neutral,
             has_expired: false,
             waits_in_group: false,
             row,
@@ -147,6 +150,14 @@ impl Leased {
             } if self.key.is_none() => self.release(),
             verdict => verdict,
         };
+        if let Some(place) = &self.place
+            && !matches!(
+                verdict,
+                Verdict::Delivered | Verdict::Kept | Verdict::Remembered
+            )
+        {
+            place.fail();
+        }
         self.settle_and(verdict, None);
     }
 
@@ -155,14 +166,11 @@ impl Leased {
         self.starts();
         self.is_open = false;
         self.lease.settles();
-        if let Some(place) = self.place.take()
-            && !matches!(
-                verdict,
-                Verdict::Delivered | Verdict::Kept | Verdict::Remembered
-            )
-        {
-            place.fail();
-        }
+        self.place = None;
+        let attempt_end = match std::mem::take(&mut self.attempt_end) {
+            AttemptEnd::Failed(failure) if self.lease.is_in_tx() => AttemptEnd::Undecided(failure),
+            decided => decided,
+        };
         // The settling task outlives all deliveries. If it is gone, nothing can be recorded anyway.
         let _ = self.run.outcomes.send(Settlement {
             lease: self.ticket.lease,
@@ -171,6 +179,8 @@ impl Leased {
             topic: self.run.setup.served[self.route].display_name,
             key: self.key,
             verdict,
+            route: self.route,
+            attempt_end,
             has_expired: self.has_expired,
             waits_in_group: self.waits_in_group,
             refusals: 0,
@@ -186,8 +196,16 @@ impl Leased {
         verdict: Verdict,
     ) -> impl Future<Output = Option<bool>> {
         let (commit_report, committed) = oneshot::channel();
+        // The key's later rows in an order group wait as long as the place exists.
+        let place = self.place.clone();
         self.settle_and(verdict, Some(CommitReport::new(commit_report)));
-        async { committed.await.ok() }
+        async move {
+            let committed = committed.await.ok();
+            if let Some(place) = place.filter(|_| committed != Some(true)) {
+                place.fail();
+            }
+            committed
+        }
     }
 
     pub(super) fn subject(&self) -> Subject {

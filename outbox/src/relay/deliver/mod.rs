@@ -12,6 +12,7 @@ pub(super) mod leased;
 mod outage;
 mod pace;
 pub(super) mod renew;
+mod report;
 pub(super) mod rows;
 pub(super) mod run_handler;
 pub(super) mod settle;

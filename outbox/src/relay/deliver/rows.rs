@@ -74,8 +74,11 @@ impl CallRows {
         }
     }
 
-    pub(crate) fn settle(&mut self, number: usize, verdict: impl FnOnce(&Leased) -> Verdict) {
-        let Some(Joining { leased, judged, .. }) = self.all[number].take() else {
+    pub(crate) fn settle(&mut self, number: usize, verdict: impl FnOnce(&mut Leased) -> Verdict) {
+        let Some(Joining {
+            mut leased, judged, ..
+        }) = self.all[number].take()
+        else {
             return;
         };
         if leased.lease.is_over() {
@@ -83,7 +86,7 @@ impl CallRows {
             drop(leased);
             return;
         }
-        let verdict = verdict(&leased);
+        let verdict = verdict(&mut leased);
         self.has_failed = self.has_failed || record_failure(&self.span, &verdict, &leased.lease);
         match judged {
             None => leased.settle(verdict),
@@ -92,10 +95,14 @@ impl CallRows {
         }
     }
 
-    pub(super) fn settle_all(&mut self, verdict: impl Fn(&Leased) -> Verdict) {
+    pub(super) fn settle_all(&mut self, verdict: impl Fn(&mut Leased) -> Verdict) {
         for number in 0..self.all.len() {
             self.settle(number, &verdict);
         }
+    }
+
+    pub(super) fn release_all(&mut self) {
+        self.settle_all(|leased| leased.release());
     }
 
     /// Keeps the rows that pass `check`, and settles the others with its verdict. Returns how many rows remain.

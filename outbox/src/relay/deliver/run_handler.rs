@@ -90,7 +90,7 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
         span.clone()
     };
     let delivery = leased.begins(claimed_at, headers, true);
-    let (cancelled, lease) = (delivery.clone(), &leased.lease);
+    let cancelled = delivery.clone();
 
     // Decoding also runs user code: `Deserialize`, the validation rules and `FromRef`.
     let started = std::panic::catch_unwind(AssertUnwindSafe(|| {
@@ -104,7 +104,8 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
     let ended = match started {
         Err(panic) => Ended::Panicked(panic),
         Ok(Err(undecodable)) => {
-            return judged(&span, lease, leased.undecodable(&undecodable.to_string()));
+            let verdict = leased.undecodable(&undecodable.to_string());
+            return judged(&span, &leased.lease, verdict);
         }
         Ok(Ok(handler)) => {
             let handler = run
@@ -116,7 +117,7 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
             let _call = run
                 .tallies
                 .call(served.display_name, now, leased.delay(now - claimed_at));
-            called(run, handler, lease, served.timeout, &cancelled)
+            called(run, handler, &leased.lease, served.timeout, &cancelled)
                 .instrument(entered)
                 .await
         }
@@ -127,14 +128,15 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
             if served.availability.is_unavailable() {
                 Box::pin(run.report_outage(served)).await;
             }
-            return judged(&span, lease, verdict);
+            return judged(&span, &leased.lease, verdict);
         }
         Ended::Panicked(panic) => run.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return End::LeaseLost,
-        Ended::Killed => return judged(&span, lease, leased.interrupted()),
+        Ended::Killed => return judged(&span, &leased.lease, leased.interrupted()),
     };
-    judged(&span, lease, run.failed(served, leased, &failed, random()))
+    let verdict = run.failed(served, leased, &failed, random());
+    judged(&span, &leased.lease, verdict)
 }
 
 /// Ends a delivery with this verdict, and records any error on its span.

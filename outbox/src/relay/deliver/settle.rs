@@ -15,7 +15,11 @@ use tokio::{sync::mpsc, task::coop::unconstrained, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{in_flight::Ticket, pace::Pace};
+use super::{
+    in_flight::Ticket,
+    pace::Pace,
+    report::{RecordedBy, report},
+};
 use crate::{
     Error,
     collect::CollectVec as _,
@@ -23,7 +27,7 @@ use crate::{
         Run,
         connection::{Connection, until_stopped, with_session},
         scheduler::backoff::Backoff,
-        status::{counts::add, health::Operation},
+        status::health::Operation,
         support::log_limit::LogLimiter,
     },
     row::{lane::LaneKey, postponed::POSTPONED},
@@ -338,7 +342,7 @@ impl Settler<'_> {
                 commit_report.send(false);
             }
             if let Some(number) = attempt {
-                self.count(settlement, number);
+                report(self.run, settlement, RecordedBy::Relay, number);
             }
         }
         for settlement in missing {
@@ -346,101 +350,18 @@ impl Settler<'_> {
         }
     }
 
-    /// Counts and reports an outcome that has been recorded.
-    fn count(&self, settlement: &Settlement, number: u32) {
-        let Settlement {
-            lease,
-            topic,
-            verdict,
-            has_expired,
-            ..
-        } = settlement;
-        self.run.track_unfinished(lease.message, verdict);
-        let counters = &self.run.counters;
-        let attempt = || self.run.attempt(lease.message, topic, number);
-        let counter = match verdict {
-            Verdict::Delivered | Verdict::Kept if *has_expired => {
-                self.run.expired(lease.message, topic);
-                &counters.expired
-            }
-            Verdict::Dead { text } | Verdict::DeadOrdered { text, .. } if *has_expired => {
-                self.run
-                    .dead(lease.message, topic, Some(number), text.logged());
-                &counters.dead
-            }
-            Verdict::Delivered | Verdict::Kept | Verdict::Remembered => {
-                self.run.delivered(lease.message, topic);
-                &counters.delivered
-            }
-            Verdict::Retry { delay, text } => {
-                self.run.failed_once(attempt(), *delay, text.logged());
-                self.run.wake.retry_in(*delay);
-                &counters.failed
-            }
-            Verdict::Dead { text } => {
-                self.run.failed_for_good(attempt(), text.logged());
-                &counters.dead
-            }
-            Verdict::Postpone { delay, .. } => {
-                self.run.wake.retry_in(*delay);
-                &counters.given_back
-            }
-            Verdict::PostponedByHandler {
-                key, delay, text, ..
-            } => {
-                tracing::debug!(id = %lease.message, topic, ?delay, reason = text.logged(), "message postponed");
-                match key {
-                    Some(_) => self.run.wake.lanes.look(),
-                    None => self.run.wake.retry_in(*delay),
-                }
-                &counters.postponed
-            }
-            Verdict::Blocked { delay, text, .. } => {
-                self.run.failed_once(attempt(), *delay, text.logged());
-                // The lanes' task may be idle, and has to learn when the key is due.
-                self.run.wake.lanes.look();
-                &counters.failed
-            }
-            Verdict::DeadOrdered { text, .. } => {
-                self.run.failed_for_good(attempt(), text.logged());
-                &counters.dead
-            }
-            Verdict::Behind { .. } if settlement.waits_in_group => return,
-            Verdict::Behind { delay: Some(_), .. } => {
-                self.run.wake.lanes.look();
-                &counters.given_back
-            }
-            Verdict::Release { .. } if settlement.key.is_none() => {
-                // The row is behind the watermark.
-                self.run.wake.claims.look();
-                &counters.given_back
-            }
-            Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
-        };
-        add(counter, 1);
-    }
-
     /// Handles a settle that found no row under its fencing token.
     fn miss(&self, settlement: &Settlement) {
-        let Settlement {
-            lease,
-            topic,
-            is_resent,
-            commit_report,
-            ..
-        } = settlement;
-        if *is_resent || !self.run.in_flight.is_in_tx(settlement.ticket()) {
-            return self.run.lost(settlement.ticket(), topic);
+        let ticket = settlement.ticket();
+        if settlement.is_resent || !self.run.in_flight.is_in_tx(ticket) {
+            return self.run.lost(ticket, settlement.topic);
         }
         // The handler's own transaction has already settled the row.
-        if let Some(commit_report) = commit_report {
+        if let Some(commit_report) = &settlement.commit_report {
             commit_report.send(true);
         }
-        if self.run.in_flight.remove(settlement.ticket()).is_some() {
-            self.run.delivered(lease.message, topic);
-            self.run
-                .track_unfinished(lease.message, &Verdict::Delivered);
-            add(&self.run.counters.delivered, 1);
+        if let Some(number) = self.run.in_flight.remove(ticket) {
+            report(self.run, settlement, RecordedBy::Handler, number);
         }
     }
 }

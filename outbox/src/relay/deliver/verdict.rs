@@ -1,4 +1,7 @@
-//! Decides what happens to a message after an attempt.
+//! Decides what happens to a message after an attempt, and notes how the attempt has ended. `report.rs` counts that once it is recorded.
+//!
+//! Only the handler's availability learns of an answer at once, because it decides the delay and whether the next call may start. It
+//! gets what the handler has returned, which does not depend on a commit.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,7 +21,7 @@ use crate::{
         status::health::Operation,
     },
     row::postponed::POSTPONED,
-    store::Verdict,
+    store::{AttemptEnd, AttemptFailure, Verdict},
 };
 
 /// The error for a handler that returned without committing the transaction in which it settled the message. If the transaction did
@@ -33,7 +36,7 @@ impl Run {
     pub(super) fn judge(
         &self,
         served: &Served,
-        leased: &Leased,
+        leased: &mut Leased,
         admitted: &Admitted,
         outcome: Outcome,
         chance: impl FnOnce() -> f64,
@@ -50,12 +53,13 @@ impl Run {
             self.setup.health_state.note(operation, works);
         }
         match outcome.0 {
+            // This verdict applies only if the transaction has not committed; see `AttemptEnd::Undecided`.
             Ok(()) if leased.lease.is_in_tx() => {
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
                 self.failed(served, leased, &failed, chance())
             }
             Ok(()) => {
-                self.peers.step_back(leased.route).succeeded();
+                leased.attempt_end = AttemptEnd::Succeeded;
                 leased.success()
             }
             Err(failed) => self.failed(served, leased, &failed, chance()),
@@ -66,7 +70,7 @@ impl Run {
     fn unavailable(
         &self,
         served: &Served,
-        leased: &Leased,
+        leased: &mut Leased,
         admitted: &Admitted,
         failed: &Failed,
     ) -> Verdict {
@@ -109,14 +113,13 @@ impl Run {
     pub(super) fn postponed(
         &self,
         served: &Served,
-        leased: &Leased,
+        leased: &mut Leased,
         delay: Duration,
         why: String,
     ) -> Verdict {
         let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
-        self.tallies.failed(served.display_name);
-        leased.note_failure(Some(delay));
+        leased.attempt_end = AttemptEnd::Failed(AttemptFailure::Outage(delay));
         // A peer need not wait for the end of this relay's outage.
         leased.uncounted(
             if leased.has_stepped_back() {
@@ -132,7 +135,7 @@ impl Run {
     pub(super) fn failed(
         &self,
         served: &Served,
-        leased: &Leased,
+        leased: &mut Leased,
         failed: &Failed,
         chance: f64,
     ) -> Verdict {
@@ -159,7 +162,7 @@ impl Run {
 
 impl Leased {
     /// The verdict for a payload that this build cannot read.
-    pub(super) fn undecodable(&self, why: &str) -> Verdict {
+    pub(super) fn undecodable(&mut self, why: &str) -> Verdict {
         let text = self.run.setup.error_texts.of(why).into();
         self.counted(Verdict::Dead { text })
     }
@@ -181,22 +184,20 @@ impl Leased {
     }
 
     /// Returns the verdict of a failure, unless the relay has stepped back. Its failures then say nothing about the message.
-    fn counted(&self, verdict: Verdict) -> Verdict {
-        self.note_failure(None);
+    fn counted(&mut self, verdict: Verdict) -> Verdict {
         match verdict {
             // With a single attempt, the application relies on there being no second call.
             Verdict::Retry { text, .. } | Verdict::Dead { text }
                 if self.has_stepped_back() && self.retry().max_attempts > 1 =>
             {
-                let topic = self.run.setup.served[self.route].display_name;
-                self.run.tallies.failed(topic);
-                self.run.setup.health_state.handlers.failed(
-                    self.run.attempt(self.row.id, topic, self.row.attempts),
-                    text.logged(),
-                );
+                self.attempt_end =
+                    AttemptEnd::Failed(AttemptFailure::Excused(text.logged().into()));
                 self.uncounted(FIRST_WAIT, text.logged().to_owned())
             }
-            verdict => verdict,
+            verdict => {
+                self.attempt_end = AttemptEnd::Failed(AttemptFailure::Counted);
+                verdict
+            }
         }
     }
 
@@ -212,14 +213,6 @@ impl Leased {
             };
         }
         Verdict::Postpone { delay, why }
-    }
-
-    fn note_failure(&self, outage: Option<Duration>) {
-        let (peers, version) = (&self.run.peers, self.run.setup.served[self.route].version);
-        peers
-            .step_back(self.route)
-            .failed(self.subject(), version, outage);
-        peers.review_soon();
     }
 
     fn has_stepped_back(&self) -> bool {

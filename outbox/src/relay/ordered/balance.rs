@@ -296,7 +296,7 @@ impl LaneHolder<'_> {
             {
                 Lane::Held
             } else if in_flight[lane] > 0 {
-                // A call may hang in a declined lane. Its other keys are claimed after every second poll, and a success ends the offer.
+                // A call may hang in a declined lane. Its other keys are claimed after every second poll.
                 match declined[lane] && may_be_sound && holding.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,
                     false => Lane::Leaving,

@@ -206,7 +206,7 @@ impl Run {
             };
             let result = match reason {
                 None => Ok(()),
-                Some(Reason::Failures) => Err("its deliveries fail, while those of another relay succeed; check this replica's settings and network".to_owned()),
+                Some(Reason::Failures) => Err("its deliveries fail, while those of another relay succeed; either this replica's settings or network are at fault, or it has met a run of bad messages; its errors show which".to_owned()),
                 Some(Reason::Version(version)) => Err(format!("it does not read version {version}, and another relay does; update this replica")),
             };
             let route = workload.routes[0];

@@ -18,6 +18,7 @@ pub(super) mod lane_share;
 pub(super) mod limits;
 pub(super) mod memory;
 pub(super) mod merge_depth;
+mod offers;
 pub(super) mod prefetch;
 pub(super) mod round_robin;
 pub(super) mod slots;

@@ -4,12 +4,15 @@
 //!   waits for a version that only a peer reads. It makes trials at growing intervals, and resumes when no peer takes the work.
 //! * Without such evidence, it *offers* a message that keeps failing: it releases the row, and its lane if it has one, so that a peer gets
 //!   the next attempt. That protects a single message, and gives an idle peer the chance to succeed.
+//!
+//! A success ends both. The messages that have failed before it are still protected, by [`Offers`].
 
 use std::{collections::HashSet, ops::RangeInclusive, time::Duration};
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::offers::Offers;
 use crate::{
     collect::CollectVec as _,
     row::lane::{LANES, LaneKey},
@@ -17,7 +20,7 @@ use crate::{
 };
 
 /// This many different messages, or keys of an ordered topic, must have failed.
-const SEVERAL: usize = 4;
+pub(super) const SEVERAL: usize = 4;
 
 /// Upper limit on the remembered messages. Beyond it, every message is assumed to have failed here.
 const MOST_REMEMBERED: usize = 1_000;
@@ -35,7 +38,7 @@ const BETWEEN_TRIALS: Duration = Duration::from_secs(1);
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
 /// How long the relay does not acquire a lane that it has offered, so that the lane can pass several broken peers.
-const DECLINED_FOR: Duration = Duration::from_secs(20);
+pub(super) const DECLINED_FOR: Duration = Duration::from_secs(20);
 
 /// Another live relay that serves the queue.
 #[derive(Debug, Clone)]
@@ -58,11 +61,24 @@ pub(crate) enum Subject {
 /// A claimed row whose call is about to start.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Candidate {
+    pub(crate) message: Uuid,
     pub(crate) subject: Subject,
+    pub(crate) version: u32,
     pub(crate) attempt: u32,
     pub(crate) max_attempts: u32,
     pub(crate) due_at: DbTime,
     pub(crate) claimed_at: DbTime,
+}
+
+/// A call that has failed for one message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FailedCall {
+    pub(crate) message: Uuid,
+    pub(crate) subject: Subject,
+    pub(crate) version: u32,
+    pub(crate) attempts_left: u32,
+    /// If the failure counts no attempt, the wait that it starts.
+    pub(crate) outage: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +95,7 @@ pub(crate) struct StepBack {
     peers: Vec<Peer>,
     succeeded_at: Option<Instant>,
     series: Option<Series>,
+    offers: Offers,
     /// For each lane, an unread version that it has waited for, and when.
     unread: [Option<(u32, Instant)>; LANES],
     /// When the relay had to take back a lane, because no peer wanted it.
@@ -110,13 +127,15 @@ struct Series {
 
 impl StepBack {
     pub(crate) fn new(versions: RangeInclusive<u32>, poll_interval: Duration) -> Self {
+        let offer_lasts =
+            (2 * poll_interval).clamp(Duration::from_millis(500), Duration::from_secs(10));
         Self {
             versions,
-            offer_lasts: (2 * poll_interval)
-                .clamp(Duration::from_millis(500), Duration::from_secs(10)),
+            offer_lasts,
             peers: Vec::new(),
             succeeded_at: None,
             series: None,
+            offers: Offers::new(offer_lasts),
             unread: [None; LANES],
             needed_at: None,
             made_all_wait_at: None,
@@ -127,7 +146,8 @@ impl StepBack {
         self.peers = peers;
     }
 
-    pub(crate) fn succeeded(&mut self) {
+    pub(crate) fn succeeded(&mut self, message: Uuid) {
+        self.offers.succeeded(message);
         (self.succeeded_at, self.series) = (Some(Instant::now()), None);
         self.made_all_wait_at = None;
     }
@@ -147,8 +167,14 @@ impl StepBack {
         self.reason() != Some(Reason::Failures) && (is_first || !has_sound_peer)
     }
 
-    /// Records a failure. `outage` is the delay of a failure that counts no attempt.
-    pub(crate) fn failed(&mut self, subject: Subject, version: u32, outage: Option<Duration>) {
+    pub(crate) fn failed(&mut self, call: FailedCall) {
+        self.offers.failed(call);
+        let FailedCall {
+            subject,
+            version,
+            outage,
+            ..
+        } = call;
         let now = Instant::now();
         let series = self.series.get_or_insert_with(|| Series {
             began: now,
@@ -182,6 +208,7 @@ impl StepBack {
     /// Records that no peer has taken a lane which this relay declined. The relay then resumes for a while.
     pub(crate) fn took_back(&mut self, lane: usize) {
         (self.needed_at, self.unread[lane]) = (Some(Instant::now()), None);
+        self.offers.took_back(lane);
         self.update();
     }
 
@@ -236,6 +263,26 @@ impl StepBack {
 
     /// Whether the call may start. If not, the row has to be released.
     pub(crate) fn admits(&mut self, row: Candidate) -> bool {
+        if self.offers.is_empty() {
+            return self.series_admits(row);
+        }
+        let may_succeed = |peer: &Peer| {
+            !peer.has_stepped_back
+                && peer.failing != FailingMessages::Several
+                && peer.versions.contains(&row.version)
+        };
+        let has_peer = self.peers.iter().any(may_succeed);
+        let is_in_series = self
+            .series
+            .as_ref()
+            .is_some_and(|it| it.subjects.contains(&row.subject));
+        let is_admitted = self.series_admits(row);
+        // The series decides about its own messages. If it offers one, that offer continues after a success has ended the series.
+        let is_offered = has_peer && !(is_in_series && is_admitted) && self.offers.offer(row);
+        is_admitted && !is_offered
+    }
+
+    fn series_admits(&mut self, row: Candidate) -> bool {
         let has_alternative = self.series.is_some() && self.promising_peers().next().is_some();
         let Some(series) = self.series.as_mut().filter(|_| has_alternative) else {
             return true;
@@ -311,9 +358,11 @@ impl StepBack {
 
     /// Whether messages are failing, but too few to say anything about the relay.
     pub(crate) fn has_few_failures(&self) -> bool {
-        self.series
-            .as_ref()
-            .is_some_and(|it| it.subjects.len() < SEVERAL)
+        let has_few_in_a_row = match &self.series {
+            Some(series) => series.subjects.len() < SEVERAL,
+            None => self.offers.has_lanes(),
+        };
+        has_few_in_a_row && !self.offers.has_several_lanes()
     }
 
     /// The lanes that the relay should not hold.
@@ -340,6 +389,7 @@ impl StepBack {
         let declined_for = DECLINED_FOR + failing.map(|_| 2 * wait).sum::<Duration>();
         std::array::from_fn(|lane| {
             is_away
+                || self.offers.declines(lane)
                 || series
                     .and_then(|it| it.offered_lanes[lane])
                     .is_some_and(|at| at.elapsed() < declined_for)
@@ -351,7 +401,7 @@ impl StepBack {
     /// How many rows a claim may take now.
     pub(crate) fn allowance(&self) -> usize {
         match &self.series {
-            Some(_) if self.waits().is_some() => 0,
+            _ if self.waits().is_some() => 0,
             Some(Series { trial: Some(_), .. }) => 1,
             _ => usize::MAX,
         }
@@ -359,10 +409,12 @@ impl StepBack {
 
     /// The time until the relay may claim again.
     pub(crate) fn waits(&self) -> Option<Duration> {
-        let series = self.series.as_ref()?;
-        let until = series
-            .trial
-            .map_or(series.paused_until, |(at, _)| at.max(series.paused_until));
+        let of_series = self.series.as_ref().map(|series| {
+            series
+                .trial
+                .map_or(series.paused_until, |(at, _)| at.max(series.paused_until))
+        });
+        let until = of_series.max(self.offers.paused_until())?;
         Some(until.saturating_duration_since(Instant::now())).filter(|wait| !wait.is_zero())
     }
 
@@ -392,7 +444,9 @@ impl StepBack {
     pub(crate) fn watches_peers(&self) -> bool {
         let stalls = self.unread.iter().flatten().map(|(_, at)| *at);
         let mut troubles = stalls.chain(self.series.as_ref().map(|it| it.last));
-        self.reason().is_some() || troubles.any(|at| at.elapsed() < DECLINED_FOR)
+        self.reason().is_some()
+            || self.offers.is_expected()
+            || troubles.any(|at| at.elapsed() < DECLINED_FOR)
     }
 }
 

@@ -378,6 +378,8 @@ impl Script {
             topic: queue.topic,
             key: None,
             verdict,
+            route: 0,
+            attempt_end: Default::default(),
             has_expired: false,
             waits_in_group: false,
             refusals: 0,
