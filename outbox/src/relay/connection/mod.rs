@@ -282,7 +282,7 @@ impl Connection {
                 .as_ref()
                 .map_or(self.limits, |shared| shared.limits)
         };
-        let _awaited = self.breaks.operation();
+        let _expected = self.breaks.expect(self.late_at());
         self.tracker.prepare_login().await?;
         let session = within(
             self.limits.statement,
@@ -328,13 +328,18 @@ impl Connection {
         }
     }
 
+    /// When an operation that begins now is late. If blocking handlers starved it until its timeout, the relay would lose its connection,
+    /// and with it its lanes and the rows of a claim.
+    fn late_at(&self) -> Instant {
+        Instant::now() + self.limits.statement / 3
+    }
+
     fn keep(&mut self, mut session: OpenSession) {
         session.used_at = Instant::now();
         self.session = Some(session);
     }
 
     async fn answers(&self, session: &mut dyn Session) -> bool {
-        let _awaited = self.breaks.operation();
         // Replacing a session is cheap, so do not wait long for a slow one.
         let answer = ANSWER.min(self.limits.statement / 4);
         matches!(
@@ -349,7 +354,7 @@ impl Connection {
         name: &'static str,
         operation: BoxFuture<'_, Result<T, sqlx::Error>>,
     ) -> Result<T, Error> {
-        let _awaited = self.breaks.operation();
+        let _expected = self.breaks.expect(self.late_at());
         let _sent = stopping::during_statement();
         let operation = async { operation.await.context(name) };
         within(self.limits.statement, name, operation).await

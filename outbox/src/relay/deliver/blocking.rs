@@ -1,33 +1,32 @@
 //! Keeps handlers that block their thread from starving the relay's statements.
 //!
 //! Tokio runs dozens of ready tasks before it looks at timers and sockets. If each of them blocks, the times add up, for every round trip
-//! of a renewal. So once deliveries have blocked for a while, they all take a *break*, in which the relay finishes its statements.
+//! of a renewal. So if deliveries block while a renewal is late, they all take a *break*, which ends when the renewal has returned.
+//! Any other statement is late after a third of its timeout. As long as nothing is late, handlers run as fast as they can.
 
 use std::{
     future::poll_fn,
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     task::{Poll, Waker},
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep, timeout};
-
-use crate::relay::{
-    status::counts::Counted,
-    support::{locked, spawn_boxed},
+use slab::Slab;
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
 };
+
+use crate::relay::support::{locked, spawn_boxed};
 
 /// A poll of this length counts as blocking.
 const BLOCKING: Duration = Duration::from_millis(1);
 
-/// How often a break checks for statements. It ends after two checks without one, because a task can be between two statements.
-const CHECK_INTERVAL: Duration = Duration::from_millis(1);
-
-/// Upper limit on the blocked time between two breaks. The limits of statements and lanes do not grow with the lease.
+/// Upper limit on the blocked time before a break. The hold on a lane does not grow with the lease.
 const MOST_BLOCKED: Duration = Duration::from_millis(300);
 
 /// The breaks of all deliveries of a relay.
@@ -38,13 +37,24 @@ pub(in crate::relay) struct Breaks {
     /// Changes only while `state` is locked.
     is_on: AtomicBool,
     state: Mutex<State>,
-    operations: AtomicUsize,
+    /// Signals that a late statement has returned.
+    has_returned: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// For each expected statement, the time from which it is late.
+    late_at: Slab<Instant>,
+    /// How long deliveries have blocked since a statement became late, or since the last break.
     blocked: Duration,
     waiting: Vec<Waker>,
+}
+
+/// A statement that has to return in time. Drop this value when it has.
+#[derive(Debug)]
+pub(in crate::relay) struct Expected<'b> {
+    breaks: &'b Breaks,
+    key: usize,
 }
 
 impl Breaks {
@@ -53,13 +63,16 @@ impl Breaks {
             after: MOST_BLOCKED.min(lease / 20),
             is_on: AtomicBool::new(false),
             state: Mutex::default(),
-            operations: AtomicUsize::new(0),
+            has_returned: Notify::new(),
         })
     }
 
-    /// Makes breaks wait for a database operation, until the result is dropped.
-    pub(in crate::relay) fn operation(&self) -> Counted<'_> {
-        Counted::new(&self.operations)
+    /// Expects a statement, which is late if it has not returned by this time.
+    pub(in crate::relay) fn expect(&self, late_at: Instant) -> Expected<'_> {
+        Expected {
+            breaks: self,
+            key: locked(&self.state).late_at.insert(late_at),
+        }
     }
 
     /// Runs a delivery, but does not poll it during a break.
@@ -87,11 +100,32 @@ impl Breaks {
 
     fn blocked_for(self: &Arc<Self>, took: Duration) {
         let mut state = locked(&self.state);
+        if !state.is_late() {
+            state.blocked = Duration::ZERO;
+            return;
+        }
         state.blocked += took;
         if state.blocked >= self.after && !self.is_on.swap(true, Ordering::Relaxed) {
             let longest = state.blocked;
             drop(state);
             spawn_boxed(Break(Arc::clone(self)).take(longest));
+        }
+    }
+}
+
+impl State {
+    fn is_late(&self) -> bool {
+        let now = Instant::now();
+        self.late_at.iter().any(|(_, at)| *at <= now)
+    }
+}
+
+impl Drop for Expected<'_> {
+    fn drop(&mut self) {
+        let mut state = locked(&self.breaks.state);
+        state.late_at.remove(self.key);
+        if self.breaks.is_on.load(Ordering::Relaxed) {
+            self.breaks.has_returned.notify_one();
         }
     }
 }
@@ -102,17 +136,12 @@ struct Break(Arc<Breaks>);
 impl Break {
     /// The length is limited, because a statement can be waiting for the transaction of a handler.
     async fn take(self, longest: Duration) {
-        let quiet = async {
-            let mut checks = 0;
-            while checks < 2 {
-                sleep(CHECK_INTERVAL).await;
-                checks = match self.0.operations.load(Ordering::Relaxed) {
-                    0 => checks + 1,
-                    _ => 0,
-                };
+        let returned = async {
+            while locked(&self.0.state).is_late() {
+                self.0.has_returned.notified().await;
             }
         };
-        let _ = timeout(longest, quiet).await;
+        let _ = timeout(longest, returned).await;
     }
 }
 
@@ -120,7 +149,8 @@ impl Drop for Break {
     fn drop(&mut self) {
         let mut state = locked(&self.0.state);
         self.0.is_on.store(false, Ordering::Relaxed);
-        let State { waiting, .. } = std::mem::take(&mut *state);
+        state.blocked = Duration::ZERO;
+        let waiting = std::mem::take(&mut state.waiting);
         drop(state);
         waiting.into_iter().for_each(Waker::wake);
     }

@@ -45,6 +45,9 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     let upkeep = async {
         // While heartbeats fail, further ones would only delay the renewals.
         let mut is_registered = false;
+        // A check is late after one and a half ticks. The leases then have five sixteenths of their time left.
+        let expect_check = || run.setup.breaks.expect(Instant::now() + lease * 3 / 16);
+        let mut check = expect_check();
         loop {
             let has_news = tokio::select! {
                 biased;
@@ -56,6 +59,7 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
                 Operation::Renewing,
                 renew(&run, &mut connection, lease).await,
             );
+            drop(std::mem::replace(&mut check, expect_check()));
             if heartbeat.is_due() {
                 let sent = heartbeat.send(&run, &mut connection).await;
                 is_registered = sent.is_ok();

@@ -49,7 +49,9 @@ impl LaneHolder<'_> {
         }
         self.renewed_at = Instant::now();
         let lanes = self.ours();
-        let Some(error) = self.keep(&lanes).await? else {
+        let kept = self.keep(&lanes).await;
+        self.expect_renewal();
+        let Some(error) = kept? else {
             // A slow renewal would be due again before each topic's turn. Leave a sixth of the hold for claims, but at most
             // half of what remains of it.
             let took = self.renewed_at.elapsed();
@@ -86,6 +88,12 @@ impl LaneHolder<'_> {
             return Err(error);
         }
         Ok(())
+    }
+
+    /// A renewal is due after a third of the hold, and late after half of it.
+    pub(super) fn expect_renewal(&mut self) {
+        let late_at = Instant::now() + self.hold / 2;
+        self.next_renewal = Some(self.run.setup.breaks.expect(late_at));
     }
 
     /// Renews these lanes. If one of them is locked, renews none, and returns that error in `Ok`.

@@ -66,8 +66,10 @@ struct Keys {
     /// The keys that a drain has blocked because of their order group or a postponement. It does not claim them again: waiting counts no
     /// attempt, so keys that become due in turn could keep the drain running forever.
     left_blocked: HashSet<LaneKey>,
-    /// The blocked keys that wait for a dead letter in another topic of the group. They are not claimed.
-    behind_dead_letters: HashSet<LaneKey>,
+    /// The blocked keys that have a long wait for a message in another topic of the group. They are not claimed.
+    behind_predecessors: HashSet<LaneKey>,
+    /// The blocked keys that the gate has found behind a paused topic, with their texts and the due times of their first messages.
+    behind_pauses: HashMap<LaneKey, (String, DbTime)>,
     /// The blocked keys whose first message needs an isolated run.
     suspects: HashSet<LaneKey>,
     /// Suspects whose isolated run ended with a postponement. Their rows still show the crashes, but they are not isolated again.
@@ -204,8 +206,25 @@ impl TopicState {
         pending.map(|(key, _)| *key).collect_vec()
     }
 
-    pub(super) fn set_behind_dead_letters(&self, keys: HashSet<LaneKey>) {
-        self.keys().behind_dead_letters = keys;
+    pub(super) fn add_behind_pause(&self, key: LaneKey, text: String, due_at: DbTime) {
+        self.keys().behind_pauses.insert(key, (text, due_at));
+    }
+
+    pub(super) fn behind_pauses(&self) -> Vec<(String, DbTime)> {
+        self.keys().behind_pauses.values().cloned().collect_vec()
+    }
+
+    /// Sets the keys that are not claimed. Any other key is checked by the gate again when it is due.
+    pub(super) fn set_behind_predecessors(&self, waiting: HashSet<LaneKey>) {
+        let keys = &mut *self.keys();
+        let now = Instant::now();
+        keys.behind_pauses
+            .retain(|key, _| match keys.blocked.get(key) {
+                // The gate may have added the key during the search.
+                Some(Blocked::Until(at)) => *at > now || waiting.contains(key),
+                _ => false,
+            });
+        keys.behind_predecessors = waiting;
     }
 
     /// Returns the blocked keys that are due for a retry, whether any due key still has rows in flight, and when the next key is due.
@@ -218,7 +237,7 @@ impl TopicState {
         let busy = self.busy(in_flight);
         for (key, blocked) in &keys.blocked {
             match blocked {
-                _ if keys.left_blocked.contains(key) || keys.behind_dead_letters.contains(key) => {}
+                _ if keys.left_blocked.contains(key) || keys.behind_predecessors.contains(key) => {}
                 Blocked::Until(at) if *at > now => {
                     due.next = Some(due.next.map_or(*at, |next| next.min(*at)));
                 }

@@ -40,7 +40,7 @@ use self::{
 use super::{
     Mode, Run,
     connection::{Connection, until_stopped},
-    deliver::workers::Workers,
+    deliver::{blocking::Expected, workers::Workers},
     run::{
         activity::Task,
         polling::{Idled, Poller, Step},
@@ -101,6 +101,7 @@ pub(in crate::relay) async fn run(
         groups: Vec::new(),
         keys: Workers::new(&run.deliveries),
         renewed_at: Instant::now(),
+        next_renewal: None,
         locked_since: None,
         polled_at: None,
         counted_at: None,
@@ -115,6 +116,7 @@ pub(in crate::relay) async fn run(
         is_held_back: false,
         round: RoundKind::Usual,
     };
+    holder.expect_renewal();
     let result = until_stopped(&done, run.poll(&mut holder, &run.stop))
         .await
         .unwrap_or(Ok(()));
@@ -147,6 +149,8 @@ struct LaneHolder<'r> {
     keys: Arc<Workers<KeyDelivery>>,
     /// The time from which the interval to the next renewal counts.
     renewed_at: Instant,
+    /// Makes handlers that block their threads pause while the next renewal is late.
+    next_renewal: Option<Expected<'r>>,
     /// When the relay last checked for free lanes and blocked keys.
     polled_at: Option<Instant>,
     /// The time of the view from which it has derived its shares.
@@ -359,7 +363,7 @@ impl LaneHolder<'_> {
         }
         self.merge_groups();
         if is_routine {
-            self.find_dead_predecessors().await?;
+            self.find_waiting_predecessors().await?;
         } else if self.run.mode == Mode::Serve {
             self.read_overview(false).await?;
         }

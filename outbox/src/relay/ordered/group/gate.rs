@@ -46,7 +46,7 @@ const LESS_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The shortest and the longest time for which a message blocks its key before it is checked again.
 const FIRST_BLOCK: Duration = Duration::from_secs(1);
-const LONGEST_BLOCK: Duration = Duration::from_secs(5);
+pub(super) const LONGEST_BLOCK: Duration = Duration::from_secs(5);
 
 /// Long enough for a poll to find that the key waits for a dead letter. The key is then no longer claimed.
 const UNTIL_LISTED: Duration = Duration::from_secs(4);
@@ -59,7 +59,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(64);
 pub(in crate::relay) const FRESH: Duration = Duration::from_secs(1);
 
 /// Upper limit on the keys of one statement.
-const KEYS: usize = 500;
+pub(super) const KEYS: usize = 500;
 
 /// Upper limit on the earlier messages that are remembered as stuck.
 const STUCK: usize = 100_000;
@@ -117,6 +117,8 @@ enum Answer {
     Before(Option<Position>),
     /// The message must block its key for this long.
     Block(Duration),
+    /// The earlier message is in a paused topic.
+    Paused,
 }
 
 impl Gate {
@@ -198,17 +200,21 @@ impl Cleared {
             () = run.stop.cancelled() => return Some(leased.release()),
             () = leased.lease.over() => return Some(leased.release()),
         };
-        match answer {
+        let delay = match answer {
             Answer::Before(before) => {
                 *self = Self { rows, before };
-                None
+                return None;
             }
-            Answer::Block(delay) => {
-                leased.waits_in_group = true;
-                let why = String::new();
-                Some(Verdict::Postpone { delay, why })
+            Answer::Block(delay) => delay,
+            Answer::Paused => {
+                let text = row.key.clone().unwrap_or_default();
+                run.ordered_topics[topic].add_behind_pause(key, text, row.due_at);
+                LONGEST_BLOCK
             }
-        }
+        };
+        leased.waits_in_group = true;
+        let why = String::new();
+        Some(Verdict::Postpone { delay, why })
     }
 }
 
@@ -286,9 +292,12 @@ impl Checker<'_> {
         let mut open = Vec::new();
         for mut question in questions {
             let answer = match found.get(&*question.key) {
-                Some(earlier) if earlier.position < question.position => self
-                    .wait(&mut question, earlier, &in_flight)
-                    .map(Answer::Block),
+                Some(earlier) if earlier.position < question.position => match earlier.is_paused {
+                    true => Some(Answer::Paused),
+                    false => self
+                        .wait(&mut question, earlier, &in_flight)
+                        .map(Answer::Block),
+                },
                 later => Some(Answer::Before(later.map(|later| later.position))),
             };
             match answer {
@@ -339,9 +348,6 @@ impl Checker<'_> {
     ) -> Option<Duration> {
         if earlier.is_dead {
             return Some(UNTIL_LISTED);
-        }
-        if earlier.is_paused {
-            return Some(LONGEST_BLOCK);
         }
         // Both messages become due together, and then follow each other without another delay.
         if earlier.retry_in > LESS_PATIENCE {

@@ -3,11 +3,11 @@
 //! A topic outside an order group is claimed as a group of one. It needs neither places nor the gate.
 
 mod claim;
-mod dead_letters;
 pub(in crate::relay) mod gate;
 mod members;
 mod merge;
 pub(in crate::relay) mod places;
+mod predecessors;
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) struct Group {
     subscriber: &'static str,
     /// Indexes in `Setup::ordered`. They are sorted by name, which is the order in which statements lock lanes.
     pub(super) members: Vec<usize>,
-    /// The earliest time for the next search for dead letters.
+    /// The earliest time for the next search for keys that wait for another topic.
     next_search_at: Instant,
     /// See [`GroupClaim::expects_few`](crate::store::GroupClaim::expects_few).
     expects_few_from: Instant,
