@@ -44,6 +44,7 @@ impl LaneHolder<'_> {
             if self.run.stop.is_cancelled() {
                 break;
             }
+            self.renew_lanes().await?;
             if self.claim_keys(topic, &keys, kind).await? {
                 return Ok(Step::Again);
             }

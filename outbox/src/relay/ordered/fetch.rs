@@ -176,6 +176,8 @@ impl LaneHolder<'_> {
         let is_first = self.claimed_in_step == 0;
         let (mut next, mut last) = (Vec::new(), Vec::new());
         for lanes in &batches {
+            // MySQL claims from one lane at a time, so with a distant database this loop can take longer than a hold lasts.
+            self.renew_lanes().await?;
             let Some((room, _permit)) = self.room_for(topic, lanes, kind) else {
                 next.extend(lanes);
                 continue;
