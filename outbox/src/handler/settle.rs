@@ -98,6 +98,16 @@ impl Delivery {
         })
     }
 
+    /// Tells the relay what `settle_in` tells it, and returns the lease whose row the simulated transaction deletes.
+    #[cfg(test)]
+    pub(crate) fn settle_in_simulation(&self) -> LeaseId {
+        self.0.lease.settled_in_tx();
+        LeaseId {
+            message: self.0.id,
+            token: self.0.settles.as_ref().expect("a handler's delivery").token,
+        }
+    }
+
     /// Begins a transaction and settles the message in it, as [`settle_in`](Self::settle_in) does.
     ///
     /// The transaction's [`commit`](DeliveryTransaction::commit) returns a [`Committed`]. If you make that the handler's return

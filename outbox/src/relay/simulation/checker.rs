@@ -22,6 +22,12 @@ pub(super) struct Message {
 pub(super) enum Kind {
     Healthy,
     FailsOnce,
+    /// Its handler returns at once, so it succeeds on a broken replica too.
+    NeedsNoWork,
+    /// Its first call postpones it by this time.
+    Postponed(Duration),
+    /// It fails on every replica.
+    Bad,
     /// Its call lasts as long as `Checker::is_hanging` is set.
     Hangs,
     Poison,
@@ -73,6 +79,11 @@ pub(super) struct Checker {
     pub(super) destinations: BTreeMap<&'static str, Destination>,
     pub(super) defects: BTreeMap<usize, Defect>,
     pub(super) is_hanging: bool,
+    /// Handlers settle their messages in transactions of their own, as with `Delivery::begin`.
+    pub(super) handlers_commit: bool,
+    /// The rows that such a transaction has deleted.
+    pub(super) committed: BTreeSet<Uuid>,
+    pub(super) postponed: BTreeSet<Uuid>,
     pub(super) crashed: BTreeSet<usize>,
     /// The rows whose isolated run was hit by a fault. No relay can tell them from poison messages.
     pub(super) unlucky: BTreeSet<Uuid>,
@@ -218,8 +229,10 @@ impl Checker {
         );
         for row in table.deleted.drain(..).chain(dead) {
             let copy = (row.number, row.queue.subscriber.clone());
-            let may_die = matches!(self.messages[row.number].kind, Kind::Poison | Kind::Refused)
-                || self.unlucky.contains(&row.id);
+            let may_die = matches!(
+                self.messages[row.number].kind,
+                Kind::Poison | Kind::Refused | Kind::Bad
+            ) || self.unlucky.contains(&row.id);
             if row.is_dead && !may_die {
                 self.violations
                     .push(format!("a healthy message died: {row:?}"));
@@ -229,7 +242,10 @@ impl Checker {
             let name = self.sequence_of(&copy);
             let sequence = self.sequences.entry(name.clone()).or_default();
             sequence.advanced_at = table.now;
-            if sequence.unsettled.pop_front() != Some(row.number) {
+            if self.committed.contains(&row.id) {
+                // The relay may still be recording an earlier message that needed no transaction.
+                sequence.unsettled.retain(|number| *number != row.number);
+            } else if sequence.unsettled.pop_front() != Some(row.number) {
                 self.violations.push(format!(
                     "a message was settled before an earlier one: {row:?}"
                 ));

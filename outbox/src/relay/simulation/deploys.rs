@@ -3,6 +3,8 @@
 //! * While one sound replica serves a topic, none of its healthy messages dies or stays behind.
 //! * An orderly handover is bounded.
 //! * No relay is `Live` while one of its lanes stalls.
+//!
+//! Each run draws its handlers: plain ones, batch handlers and sinks, which may commit, postpone some messages, and skip others.
 
 use std::time::Duration;
 
@@ -26,13 +28,35 @@ const RESCUE: Duration = millis(90_000);
 /// The time within which a lane is served again after its relay began to stop. Without notifications, it takes a few polls.
 const HANDOVER: Duration = millis(5_000);
 
-pub(super) fn run(seed: u64) {
+const POSTPONED: Kind = Kind::Postponed(millis(700));
+
+/// The mixes of messages in a run's traffic.
+const KINDS: [&[Kind]; 4] = [
+    &[Kind::Healthy],
+    &[
+        Kind::Healthy,
+        Kind::Healthy,
+        Kind::Healthy,
+        Kind::NeedsNoWork,
+    ],
+    &[Kind::Healthy, Kind::Healthy, Kind::Healthy, POSTPONED],
+    &[Kind::Healthy, Kind::Healthy, Kind::NeedsNoWork, POSTPONED],
+];
+
+fn fleet(seed: u64) -> Fleet {
     RANDOM.set(Some(seed));
     let topics = [&[PLAIN, ORDERED][..], pick(&FEATURES)].concat();
     let mut settings = Settings::usual(topics, !one_in(3));
     settings.lease = millis(6_000);
-    let mut fleet = Fleet::new(settings, 0);
+    let fleet = Fleet::new(settings, 0);
     locked(&fleet.table).has_unwritten_rows = fleet.settings.listens;
+    fleet
+}
+
+pub(super) fn run(seed: u64) {
+    let mut fleet = fleet(seed);
+    locked(&fleet.checker).handlers_commit = one_in(2);
+    fleet.kinds = pick(&KINDS);
     match seed % 8 {
         0..3 => broken_replicas(&mut fleet),
         3 => new_version(&mut fleet),
@@ -51,7 +75,10 @@ impl Fleet {
                 self.publish(
                     *topic,
                     &format!("key-{}", below(40)),
-                    Kind::Healthy,
+                    match self.kinds {
+                        [only] => *only,
+                        several => pick(several),
+                    },
                     millis(pick(&[0, 5, 80])),
                 );
             }
@@ -209,7 +236,18 @@ fn drains(fleet: &mut Fleet) {
             .insert(topic.name, outage);
         fleet.traffic(millis(3_000), 2);
         fleet.start();
-        fleet.within(millis(10_000), |it| it.processes.len() == serving);
+        // A postponement is an answer, after which the drain begins its trials anew.
+        let bound = if fleet.kinds.contains(&POSTPONED) {
+            RESCUE
+        } else {
+            millis(10_000)
+        };
+        fleet.within(bound, |it| it.processes.len() == serving);
+    }
+    // A drain does not wait for postponed messages.
+    if fleet.kinds.contains(&POSTPONED) {
+        fleet.settings.mode = Mode::Serve;
+        fleet.start();
     }
     fleet.within(RESCUE, Fleet::is_empty);
 }
@@ -235,5 +273,5 @@ fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
 #[test]
 fn a_lane_does_not_circle_among_relays_that_are_cut_off() {
     // This seed draws three such relays of four, and a topic on which the fourth is idle.
-    run(242_115_849);
+    broken_replicas(&mut fleet(242_115_849));
 }

@@ -25,6 +25,8 @@ pub(super) struct Fleet {
     pub(super) table: Arc<Mutex<Table>>,
     pub(super) checker: Arc<Mutex<Checker>>,
     pub(super) processes: Vec<Process>,
+    /// The kinds from which `traffic` draws its messages.
+    pub(super) kinds: &'static [Kind],
     started: usize,
 }
 
@@ -43,6 +45,7 @@ impl Fleet {
             table: Arc::new(Mutex::new(table)),
             checker: Arc::default(),
             processes: Vec::new(),
+            kinds: &[Kind::Healthy],
             started: 0,
         };
         locked(&fleet.checker).concurrency = fleet.settings.concurrency;

@@ -11,6 +11,7 @@ mod checker;
 mod deploys;
 mod fleet;
 mod groups;
+mod handlers;
 mod process;
 mod races;
 mod scenario;

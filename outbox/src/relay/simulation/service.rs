@@ -120,7 +120,7 @@ macro_rules! handlers {
         #[outbox::handler($($($options)+)?)]
         async fn $name(_: $message, State(service): State<Service>, delivery: Delivery) -> Result<(), HandlerError> {
             let _call = service.call(&[delivery.id()]);
-            service.deliver(delivery.id(), delivery.attempt()).await
+            service.handle(&delivery).await
         }
     )+};
 }
@@ -146,12 +146,7 @@ async fn batched(
     State(service): State<Service>,
 ) -> Vec<Result<(), HandlerError>> {
     let _call = service.call(&Vec::from_iter(batch.iter().map(|item| item.delivery.id())));
-    join_all(
-        batch
-            .iter()
-            .map(|item| service.deliver(item.delivery.id(), item.delivery.attempt())),
-    )
-    .await
+    join_all(batch.iter().map(|item| service.handle(&item.delivery))).await
 }
 
 pub(super) static OLDER_BUILD: Router<Service> = outbox::router![..COMMON, first];
@@ -186,6 +181,24 @@ impl Service {
         )
     }
 
+    /// Does the work of a handler, in a transaction if the handlers have one.
+    async fn handle(&self, delivery: &Delivery) -> Result<(), HandlerError> {
+        let row = delivery.id();
+        let has_transaction = {
+            let checker = locked(&self.checker);
+            checker.handlers_commit && checker.message_of(row).kind != Kind::NeedsNoWork
+        };
+        let settled = has_transaction.then(|| delivery.settle_in_simulation());
+        self.deliver(row, delivery.attempt()).await?;
+        if let Some(lease) = settled {
+            let mut checker = locked(&self.checker);
+            if self.store.table().delete_held(lease) {
+                checker.committed.insert(row);
+            }
+        }
+        Ok(())
+    }
+
     async fn deliver(&self, row: Uuid, attempt: u32) -> Result<(), HandlerError> {
         let message = locked(&self.checker).message_of(row);
         sleep(message.duration).await;
@@ -193,7 +206,13 @@ impl Service {
             sleep(millis(500)).await;
         }
         let mut checker = locked(&self.checker);
+        if let Kind::Postponed(delay) = message.kind
+            && checker.postponed.insert(row)
+        {
+            return Err(HandlerError::postpone(delay, "not yet"));
+        }
         match checker.defects.get(&self.store.process) {
+            _ if message.kind == Kind::NeedsNoWork => {}
             Some(Defect::Errors) => return Err(HandlerError::retry("wrong password")),
             Some(Defect::CutOff) => return Err(HandlerError::unavailable("no route")),
             None => {}
@@ -205,6 +224,7 @@ impl Service {
                 Err(HandlerError::retry("the process has crashed"))
             }
             (_, Destination::Down) => Err(HandlerError::unavailable("the destination is down")),
+            (Kind::Bad, _) => Err(HandlerError::retry("no such account")),
             (Kind::FailsOnce, _) if attempt == 1 => {
                 Err(HandlerError::retry("the first attempt fails"))
             }

@@ -198,6 +198,15 @@ impl Table {
             .filter(|row| row.token == Some(lease.token))
     }
 
+    /// Settles a row as a handler's own transaction does. Returns whether the lease still held it.
+    pub(crate) fn delete_held(&mut self, lease: LeaseId) -> bool {
+        let is_held = self.held(lease).is_some();
+        if is_held {
+            self.deleted.extend(self.rows.remove(&lease.message));
+        }
+        is_held
+    }
+
     pub(super) fn deadline(&self, lease: Duration) -> DbTime {
         self.now.plus(lease + self.skew)
     }

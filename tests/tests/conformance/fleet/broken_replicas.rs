@@ -20,9 +20,14 @@ on_every_database! {
         an_unavailable_replica_gives_up_its_lanes_until_it_recovers,
         a_single_message_reaches_the_sound_replica,
     ],
+    unpooled: [
+        a_broken_replica_steps_back_from_a_handler_that_commits,
+        a_broken_replica_that_partly_succeeds_kills_no_message,
+    ],
     direct: [
         one_broken_replica_of_four_steps_back,
         three_broken_replicas_of_four_step_back,
+        sound_replicas_that_commit_and_skip_messages_do_not_step_back,
         one_bad_key_makes_no_replica_step_back,
         messages_use_all_their_attempts_if_all_replicas_fail,
         a_replica_resumes_when_its_peer_stops,
@@ -49,6 +54,21 @@ async fn start(db: &Db, recorder: &Recorder) -> RelayHandle {
 
 fn broken() -> Recorder {
     Recorder::new(|_| async { Err(HandlerError::retry("wrong password")) })
+}
+
+/// Settles each message in a transaction, apart from one in `skips`, for which it returns early.
+fn committing(db: &Db, skips: i64) -> Recorder {
+    let db = db.clone();
+    Recorder::new(move |call| {
+        let db = db.clone();
+        async move {
+            if call.number % skips != skips - 1 {
+                let _committed =
+                    each!(db, pool => call.delivery.begin(pool).await?.commit().await?);
+            }
+            Ok(())
+        }
+    })
 }
 
 pub(super) async fn lanes_have_holders(db: &Db, relays: usize) {
@@ -139,6 +159,74 @@ async fn one_broken_replica_of_two_harms_none_of_a_thousand_messages(db: Db) {
     all_delivered(&db).await;
     assert_delivered_in_order(&sound, 2_000);
     assert!(!broken.calls().is_empty());
+    stop(relays).await;
+}
+
+async fn a_broken_replica_steps_back_from_a_handler_that_commits(db: Db) {
+    let sound = committing(&db, i64::MAX);
+    let relays = vec![start(&db, &sound).await, start(&db, &broken()).await];
+    lanes_have_holders(&db, 2).await;
+    let published = trickle_until(&db, |_| stepped_back(&relays[1]) == 2).await;
+    all_delivered(&db).await;
+    assert_delivered_in_order(&sound, published);
+    stop(relays).await;
+}
+
+async fn sound_replicas_that_commit_and_skip_messages_do_not_step_back(db: Db) {
+    let (recorder, mut relays) = (committing(&db, 10), Vec::new());
+    for _ in 0..3 {
+        relays.push(start(&db, &recorder).await);
+    }
+    lanes_have_holders(&db, 3).await;
+    let published = trickle_until(&db, |published| {
+        assert!(relays.iter().all(|relay| stepped_back(relay) == 0));
+        published == 400
+    })
+    .await;
+    all_delivered(&db).await;
+    assert_delivered_in_order(&recorder, published);
+    stop(relays).await;
+}
+
+/// The successes follow each other so closely that the broken replica never steps back.
+async fn a_broken_replica_that_partly_succeeds_kills_no_message(db: Db) {
+    let partly = Recorder::new(|call| async move {
+        match call.name.starts_with("no-work") {
+            true => Ok(()),
+            false => Err(HandlerError::retry("wrong password")),
+        }
+    });
+    let mut relays = Vec::new();
+    for recorder in [&partly, &committing(&db, i64::MAX)] {
+        let relay =
+            relay!(db, MIXED, *recorder; poll_interval(secs(1)), backoff(millis(300), millis(600)));
+        relays.push(relay.spawn());
+    }
+    lanes_have_holders(&db, 2).await;
+    let task = |name: String| OrderedTask { name, number: 0 };
+    let work = Vec::from_iter((0..64).map(|n| task(format!("work-{n}"))));
+    db.publish_all(&work).await;
+    db.publish_all(&Task::numbered(64)).await;
+    let has_work = format!(
+        "{} NOT LIKE '%no-work%'",
+        db.pick("payload::text", "payload", "payload")
+    );
+    within(3 * LONG, async {
+        while db.count(&has_work).await > 0 {
+            assert_eq!(db.count("state = 'dead'").await, 0);
+            let no_work = (0..16).map(|n| task(format!("no-work-{n}")));
+            db.publish_all(&Vec::from_iter(no_work)).await;
+            db.publish(&Task::named("no-work")).await;
+            tokio::time::sleep(millis(100)).await;
+        }
+    })
+    .await;
+    assert!(
+        partly
+            .calls()
+            .iter()
+            .any(|call| call.delivery.attempt() > 1)
+    );
     stop(relays).await;
 }
 

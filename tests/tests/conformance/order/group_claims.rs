@@ -25,10 +25,12 @@ on_every_database! {
     ],
     unpooled: [
         keys_behind_dead_letters_are_not_claimed_until_a_redrive,
+        keys_behind_postponed_or_paused_events_are_not_claimed,
         a_late_commit_does_not_make_events_wait_for_each_other,
     ],
     direct: [
         a_group_that_one_relay_serves_needs_no_checks,
+        a_group_whose_handler_commits_needs_no_checks,
         an_event_waits_for_an_earlier_one_in_a_lost_lane,
         a_drain_does_not_wait_for_the_rate_after_its_last_event,
         a_backlog_continues_in_order_after_a_restart,
@@ -158,6 +160,27 @@ async fn a_group_that_one_relay_serves_needs_no_checks(db: Db) {
         assert_eq!(numbers(&recorder, &key.to_string()), Vec::from_iter(0..102));
     }
     relay.shutdown().await.expect("stops");
+    assert_eq!(calls(&db, "%undelivered AS (%").await, 0);
+}
+
+async fn a_group_whose_handler_commits_needs_no_checks(db: Db) {
+    let recorder = Recorder::new({
+        let db = db.clone();
+        move |call| {
+            let db = db.clone();
+            async move {
+                let _committed =
+                    each!(db, pool => call.delivery.begin(pool).await?.commit().await?);
+                Ok(())
+            }
+        }
+    });
+    db.publish_all(&Vec::from_iter((0..40).map(|n| step(n % 4, "a", n as i64))))
+        .await;
+    let relay = relay!(db, WHOLE, recorder).spawn();
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(numbers(&recorder, "a"), Vec::from_iter(0..40));
     assert_eq!(calls(&db, "%undelivered AS (%").await, 0);
 }
 
@@ -303,6 +326,34 @@ async fn keys_behind_dead_letters_are_not_claimed_until_a_redrive(db: Db) {
         relay.shutdown().await.expect("stops");
     }
     (0..10).for_each(|key| assert_eq!(numbers(&recorder, &key.to_string()), [0, 1, 2, 3]));
+}
+
+async fn keys_behind_postponed_or_paused_events_are_not_claimed(db: Db) {
+    let recorder = Recorder::new(|call| async move {
+        match (&*call.name, call.number) {
+            ("postponed", 0) => Err(HandlerError::postpone(secs(3_600), "not yet")),
+            _ => Ok(()),
+        }
+    });
+    let outbox = db.outbox();
+    let relay = relay!(db, WHOLE, recorder).spawn();
+    each!(db, pool => outbox.pause(pool, TOPICS[1], None).await).expect("pauses");
+    let events = [(0, "postponed"), (1, "paused")]
+        .map(|(first, key)| [step(first, key, 0), step(2, key, 1), step(3, key, 2)]);
+    let ids = db.publish_all(events.as_flattened()).await;
+    eventually(LONG, || db.count("blocked_key <> 0"), |rows| *rows == 5).await;
+
+    // The blocks of the later events run out, and are not renewed.
+    let are_over = format!("retry_at < {}", db.ago(secs(2)));
+    eventually(LONG, || db.count(&are_over), |rows| *rows == 4).await;
+
+    for id in [ids[0], ids[3]] {
+        each!(db, pool => outbox.messages(pool).cancel(id).await).expect("cancels");
+    }
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(numbers(&recorder, "postponed"), [0, 1, 2]);
+    assert_eq!(numbers(&recorder, "paused"), [1, 2]);
 }
 
 /// In its topic, the late event waits behind the last one, which waits for the middle one, which finds the late one in the table.

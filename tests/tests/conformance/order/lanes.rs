@@ -11,7 +11,7 @@ use outbox_tests::{
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     broker::Broker,
     each, eventually, on_every_database, relay,
-    wait::{HARDLY_EVER, LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
 use uuid::Uuid;
 
@@ -24,6 +24,7 @@ on_every_database! {
         a_new_lane_holder_waits_for_the_previous_holders_leases,
         a_lane_in_which_a_lease_is_renewed_is_not_restored,
         lanes_are_kept_while_many_topics_are_restored,
+        lanes_are_kept_during_a_slow_round_of_claims,
     ],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, a_message_committed_late_keeps_its_order],
     direct: [a_message_of_the_newest_open_transaction_keeps_its_order, slow_renewals_leave_time_for_claims],
@@ -99,6 +100,33 @@ async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 2);
     assert_eq!(db.scalar(&held).await, 0);
+}
+
+/// MySQL claims from one lane at a time, and across this distance all 16 take longer than a hold lasts.
+async fn lanes_are_kept_during_a_slow_round_of_claims(db: Db) {
+    let (distant, proxy) = db.behind_a_proxy().await;
+    let relay = relay!(distant, MANY_TOPICS, (); lease(secs(5))).spawn();
+    let lanes = |compared| {
+        format!(
+            "SELECT count(*) FROM outbox_lanes WHERE held_until {compared} {}",
+            db.now()
+        )
+    };
+    let (held, expired) = (lanes(">"), lanes("<="));
+    eventually(LONG, || db.scalar(&held), |held| *held == 128).await;
+    proxy.delay(millis(60));
+    db.publish_all(&Vec::from_iter((0..200).map(|key| First { key })))
+        .await;
+    within(4 * LONG, async {
+        while db.count("1 = 1").await > 0 {
+            assert_eq!(db.scalar(&expired).await, 0);
+            tokio::time::sleep(millis(100)).await;
+        }
+    })
+    .await;
+    proxy.delay(millis(0));
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.delivered, counts.lease_lost), (200, 0));
 }
 
 /// Each renewal takes seven of the ten seconds that a hold lasts by default, as on an overloaded server.

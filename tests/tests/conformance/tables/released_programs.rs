@@ -58,6 +58,8 @@ on_every_database! {
         a_released_relay_of_format_12_shares_a_fleet_with_current_ones,
         a_released_relay_of_format_13_shares_a_fleet_with_current_ones,
         the_latest_released_relay_shares_a_fleet_with_current_ones,
+        a_released_relay_that_is_broken_leaves_its_work_to_a_current_one_that_commits,
+        a_released_relay_gets_the_work_of_a_current_one_that_partly_succeeds,
     ],
 }
 
@@ -442,20 +444,48 @@ async fn the_latest_released_relay_shares_a_fleet_with_current_ones(db: Db) {
     shares_a_fleet(LATEST, db).await;
 }
 
-async fn shares_a_fleet(release: &str, db: Db) {
+async fn a_released_relay_that_is_broken_leaves_its_work_to_a_current_one_that_commits(db: Db) {
+    no_message_dies_beside_the_latest_release(db, "broken", "commits").await;
+}
+
+async fn a_released_relay_gets_the_work_of_a_current_one_that_partly_succeeds(db: Db) {
+    no_message_dies_beside_the_latest_release(db, "plain", "partly").await;
+}
+
+async fn no_message_dies_beside_the_latest_release(db: Db, old: &str, new: &str) {
+    let mut services = start_fleet(&db, &[(Some(LATEST), old), (None, new)]).await;
+    let holders = "SELECT count(*) FROM (SELECT DISTINCT holder FROM outbox_lanes WHERE holder IS NOT NULL) AS holders";
+    eventually(LONG, || db.scalar(holders), |holders| *holders == 2).await;
+    for number in 0..300 {
+        services[0]
+            .expect(&format!("fleet-publish all {number}"), "published")
+            .await;
+        tokio::time::sleep(millis(100)).await;
+    }
+    assert_each_delivered_in_order(&db, 300).await;
+}
+
+/// Starts a relay for each release and name. `None` is the current build.
+async fn start_fleet(db: &Db, relays: &[(Option<&str>, &str)]) -> Vec<Service> {
     db.execute("CREATE TABLE seen (id SERIAL, build VARCHAR(9), reader VARCHAR(9), k INT, n INT)")
         .await;
     let mut services = Vec::new();
-    for build in ["old", "new", "old", "new"] {
-        let mut service = match build {
-            "old" => Service::start(release, &db),
-            _ => Service::of_program(env!("CARGO_BIN_EXE_released").into(), &db),
+    for (release, name) in relays {
+        let mut service = match release {
+            Some(release) => Service::start(release, db),
+            None => Service::of_program(env!("CARGO_BIN_EXE_released").into(), db),
         };
         service
-            .expect(&format!("fleet-relay {build}"), "running")
+            .expect(&format!("fleet-relay {name}"), "running")
             .await;
         services.push(service);
     }
+    services
+}
+
+async fn shares_a_fleet(release: &str, db: Db) {
+    let relays = [(Some(release), "old"), (None, "new")].repeat(2);
+    let mut services = start_fleet(&db, &relays).await;
     // Continue until lanes have moved, so that both builds have run all six handlers.
     let (pairs, mut published) = (
         "SELECT count(*) FROM (SELECT DISTINCT build, reader FROM seen) AS pairs",
@@ -471,7 +501,11 @@ async fn shares_a_fleet(release: &str, db: Db) {
         }
     })
     .await;
-    all_delivered(&db).await;
+    assert_each_delivered_in_order(&db, published).await;
+}
+
+async fn assert_each_delivered_in_order(db: &Db, published: usize) {
+    all_delivered(db).await;
     let distinct = "SELECT count(*) FROM (SELECT DISTINCT reader, n FROM seen) AS deliveries";
     assert_eq!(db.scalar(distinct).await, 6 * published as i64);
     let overtaken = "SELECT count(*) FROM (SELECT n - lag(n) OVER (PARTITION BY reader, k ORDER BY id) AS step FROM seen \

@@ -1,12 +1,43 @@
 //! A relay with a topic of each kind. Its handlers append to the table `seen`.
+//!
+//! The relay's name selects its handlers: `commits` settles in a transaction, `broken` always fails, and `partly` fails for three keys in
+//! four. Any other name has plain handlers.
 
-use outbox::{Error, Relay, State};
+use std::time::Duration;
+
+use outbox::{Delivery, Error, HandlerError, Relay, State};
 use outbox_tests::{Db, each, tx::Tx};
 
 #[derive(Clone)]
 struct Build {
     name: String,
     db: Db,
+}
+
+impl Build {
+    async fn handle(
+        &self,
+        reader: &str,
+        key: &str,
+        number: u64,
+        delivery: Delivery,
+    ) -> Result<(), HandlerError> {
+        let name = &*self.name;
+        let insert = format!(
+            "INSERT INTO seen (build, reader, k, n) VALUES ('{name}', '{reader}', {key}, {number})"
+        );
+        if name == "broken" || (name == "partly" && !number.is_multiple_of(4)) {
+            return Err(HandlerError::retry("wrong password"));
+        } else if name == "commits" {
+            let mut tx = self.db.begin().await;
+            delivery.settle_in(&mut tx).await?;
+            tx.execute(&insert).await;
+            tx.commit().await;
+        } else {
+            self.db.execute(&insert).await;
+        }
+        Ok(())
+    }
 }
 
 macro_rules! topics {
@@ -21,9 +52,8 @@ macro_rules! topics {
 
             $(
                 #[outbox::handler($($options)*)]
-                async fn $handler(message: $message, State(build): State<Build>) {
-                    let values = format!("'{}', '{}', {}, {}", build.name, stringify!($handler), message.key, message.number);
-                    build.db.execute(&format!("INSERT INTO seen (build, reader, k, n) VALUES ({values})")).await;
+                async fn $handler(message: $message, State(build): State<Build>, delivery: Delivery) -> Result<(), HandlerError> {
+                    build.handle(stringify!($handler), &message.key, message.number, delivery).await
                 }
             )+
         )+
@@ -52,6 +82,7 @@ pub(super) async fn start(db: &Db, name: String) -> Result<String, Error> {
     };
     let mut builder = each!(db, pool => Relay::builder(pool, &ROUTER))
         .state(build)
+        .backoff(Duration::from_secs(1), Duration::from_secs(2))
         .outbox(&db.outbox());
     if matches!(db, Db::Postgres(_)) {
         builder = builder.listener(db.url().as_str());
