@@ -1,6 +1,6 @@
 //! A shop with every kind of problem. Tests the order of topics on the overview, and takes the manual's screenshots.
 //!
-//! `OUTBOX_TEST_PICTURES=outbox/docs/operate cargo test -p outbox-web --test web pictures` regenerates them.
+//! `OUTBOX_TEST_PICTURES=outbox/docs/operate cargo test -p outbox-web --test web pictures -- --ignored` regenerates them.
 
 use std::path::PathBuf;
 
