@@ -90,9 +90,9 @@ impl LaneHolder<'_> {
         Ok(())
     }
 
-    /// A renewal is due after a third of the hold, and late after half of it.
+    /// A renewal is due at the first poll after a third of the hold. It is not late before half of the hold.
     pub(super) fn expect_renewal(&mut self) {
-        let late_at = Instant::now() + self.hold / 2;
+        let late_at = Instant::now() + (self.hold / 3 + self.poll).max(self.hold / 2);
         self.next_renewal = Some(self.run.setup.breaks.expect(late_at));
     }
 

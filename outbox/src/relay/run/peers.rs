@@ -240,7 +240,7 @@ impl Run {
             Participation::Stopping
         } else if step_back.is_away() {
             Participation::SteppedBack
-        } else if can_answer && step_back.waits().is_none() {
+        } else if can_answer && step_back.leaves_work_for().is_none() {
             Participation::TakingTurns
         } else {
             Participation::Serving

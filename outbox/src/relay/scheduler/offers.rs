@@ -18,9 +18,9 @@ const REMEMBERED: usize = 10_000;
 /// An outage uses no attempts, so a message is offered after this many of them.
 const OUTAGES: u32 = 4;
 
-/// A released message would be the first of this relay's next claim. So the claims pause for this fraction of an offer each time that
-/// they meet it, which leaves the row to the peers for nearly all of the time, and delays other messages only briefly.
-const PAUSES_IN_AN_OFFER: u32 = 10;
+/// A released message would be the first of this relay's next claim. So the claims pause each time that they meet it, which leaves the
+/// row to the peers for most of the time. A longer pause would slow a sound relay that has a few bad messages.
+const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Offers {
@@ -44,12 +44,16 @@ struct Record {
     outages: u32,
     /// The attempt that was last offered, and when. A further failure here allows a new offer.
     offer: Option<(u32, Instant)>,
+    /// The attempt whose offer has ended because calls in flight kept the lane from leaving.
+    kept_attempt: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct LaneOffer {
     offered_at: Option<Instant>,
     taken_back_at: Option<Instant>,
+    /// The lane has failed to leave for an earlier attempt of the message.
+    is_urgent: bool,
 }
 
 impl Offers {
@@ -112,15 +116,16 @@ impl Offers {
         let now = Instant::now();
         let offer = record.offer.filter(|(attempt, _)| *attempt == row.attempt);
         let (_, since) = *record.offer.insert(offer.unwrap_or((row.attempt, now)));
+        let is_urgent = record.kept_attempt.is_some_and(|kept| kept != row.attempt);
         match row.subject {
             Subject::Message(_) if now < since + self.lasts => {
-                self.paused_until = Some(now + self.lasts / PAUSES_IN_AN_OFFER);
+                self.paused_until = Some(now + PAUSE);
                 true
             }
             Subject::Message(_) => false,
             Subject::Key(key) => {
                 // The row is claimed here again only if calls in flight keep its lane from leaving. One of them may hang.
-                let patience = match self.has_several_lanes() {
+                let patience = match is_urgent || offered_lanes(&self.lanes).count() >= SEVERAL {
                     true => DECLINED_FOR,
                     false => 2 * self.lasts,
                 };
@@ -128,8 +133,10 @@ impl Offers {
                 let is_unwanted = lane.taken_back_at.is_some_and(|at| now < at + ALIVE);
                 let is_offered = !is_unwanted && now < since + patience;
                 if is_offered {
+                    lane.is_urgent = is_urgent || (lane.is_urgent && lane.is_offered());
                     lane.offered_at = lane.offered_at.max(Some(since));
                 } else {
+                    record.kept_attempt.get_or_insert(row.attempt);
                     lane.offered_at.take_if(|at| *at == since);
                 }
                 is_offered
@@ -140,23 +147,20 @@ impl Offers {
     /// Records that no peer has taken this lane. It is not offered again for a while, because each offer delays its other keys.
     pub(super) fn took_back(&mut self, lane: usize) {
         self.lanes[lane] = LaneOffer {
-            offered_at: None,
             taken_back_at: Some(Instant::now()),
+            ..LaneOffer::default()
         };
     }
 
-    pub(super) fn declines(&self, lane: usize) -> bool {
-        let offered_at = self.lanes[lane].offered_at;
-        offered_at.is_some_and(|at| at.elapsed() < DECLINED_FOR)
+    /// For each lane, whether it is offered.
+    pub(super) fn lanes(&self) -> [bool; LANES] {
+        self.lanes.map(|lane| lane.is_offered())
     }
 
-    pub(super) fn has_lanes(&self) -> bool {
-        (0..LANES).any(|lane| self.declines(lane))
-    }
-
-    /// Whether so many lanes are offered that the relay is probably at fault, and not their messages.
-    pub(super) fn has_several_lanes(&self) -> bool {
-        (0..LANES).filter(|lane| self.declines(*lane)).count() >= SEVERAL
+    /// Whether the offered lanes should leave however long their calls take. With several of them, the relay is probably at fault.
+    pub(super) fn insists(&self) -> bool {
+        offered_lanes(&self.lanes).count() >= SEVERAL
+            || offered_lanes(&self.lanes).any(|lane| lane.is_urgent)
     }
 
     pub(super) fn paused_until(&self) -> Option<Instant> {
@@ -168,6 +172,17 @@ impl Offers {
         self.expected_at
             .is_some_and(|at| at.elapsed() < DECLINED_FOR)
     }
+}
+
+impl LaneOffer {
+    fn is_offered(&self) -> bool {
+        self.offered_at
+            .is_some_and(|at| at.elapsed() < DECLINED_FOR)
+    }
+}
+
+fn offered_lanes(lanes: &[LaneOffer]) -> impl Iterator<Item = &LaneOffer> {
+    lanes.iter().filter(|lane| lane.is_offered())
 }
 
 #[cfg(test)]

@@ -360,9 +360,9 @@ impl StepBack {
     pub(crate) fn has_few_failures(&self) -> bool {
         let has_few_in_a_row = match &self.series {
             Some(series) => series.subjects.len() < SEVERAL,
-            None => self.offers.has_lanes(),
+            None => self.offers.lanes().contains(&true),
         };
-        has_few_in_a_row && !self.offers.has_several_lanes()
+        has_few_in_a_row && !self.offers.insists()
     }
 
     /// The lanes that the relay should not hold.
@@ -387,9 +387,10 @@ impl StepBack {
             .iter()
             .filter(|peer| peer.failing != FailingMessages::None);
         let declined_for = DECLINED_FOR + failing.map(|_| 2 * wait).sum::<Duration>();
+        let offered = self.offers.lanes();
         std::array::from_fn(|lane| {
             is_away
-                || self.offers.declines(lane)
+                || offered[lane]
                 || series
                     .and_then(|it| it.offered_lanes[lane])
                     .is_some_and(|at| at.elapsed() < declined_for)
@@ -409,13 +410,15 @@ impl StepBack {
 
     /// The time until the relay may claim again.
     pub(crate) fn waits(&self) -> Option<Duration> {
-        let of_series = self.series.as_ref().map(|series| {
-            series
-                .trial
-                .map_or(series.paused_until, |(at, _)| at.max(series.paused_until))
-        });
-        let until = of_series.max(self.offers.paused_until())?;
-        Some(until.saturating_duration_since(Instant::now())).filter(|wait| !wait.is_zero())
+        self.leaves_work_for()
+            .max(time_until(self.offers.paused_until()))
+    }
+
+    /// The time for which the relay leaves all of the work to its peers.
+    pub(crate) fn leaves_work_for(&self) -> Option<Duration> {
+        let series = self.series.as_ref()?;
+        let trial_at = series.trial.map(|(at, _)| at);
+        time_until(trial_at.max(Some(series.paused_until)))
     }
 
     /// What the relay reports to its peers.
@@ -463,4 +466,9 @@ impl Series {
         let at = Instant::now() + wait;
         self.trial = Some((self.outage_until.map_or(at, |until| until.max(at)), wait));
     }
+}
+
+/// Returns `None` unless the time is in the future.
+fn time_until(at: Option<Instant>) -> Option<Duration> {
+    Some(at?.saturating_duration_since(Instant::now())).filter(|wait| !wait.is_zero())
 }

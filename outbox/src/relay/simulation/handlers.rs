@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    RANDOM,
+    RANDOM, below,
     checker::{Defect, Kind},
     first_seed,
     fleet::{Fleet, STEP},
@@ -11,7 +11,14 @@ use super::{
     process::Settings,
     service::{DOOR, ORDERED, PLAIN, Topic},
 };
-use crate::{Health, relay::support::locked, row::lane::LaneKey};
+use crate::{
+    Health,
+    relay::support::locked,
+    row::{
+        lane::{LANES, LaneKey},
+        route::Queue,
+    },
+};
 
 /// A quarter of these messages succeed on a broken replica.
 const PARTLY: &[Kind] = &[
@@ -142,6 +149,57 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
         assert_eq!(
             bad.map(|message| locked(&fleet.checker).callers(message).len()),
             [10, 10]
+        );
+    }
+}
+
+/// Each call takes longer than a poll, so the lane always has one in flight while the relay claims from it.
+#[test]
+fn a_message_leaves_a_broken_replica_although_its_lane_is_busy() {
+    RANDOM.set(Some(first_seed()));
+    let mut fleet = fleet(&[ORDERED], 2, 1, Defect::Errors);
+    let (queue, broken) = (Queue::published(ORDERED.name), fleet.processes[0].run.id);
+    let lane = (0..LANES).find(|lane| locked(&fleet.table).holds(broken, queue, *lane, None));
+    let keys = (0..).map(|n| format!("key-{n}"));
+    let mut keys = keys.filter(|key| Some(LaneKey::of(Some(key)).lane()) == lane);
+    let mut publish = |fleet: &Fleet, kind, duration| {
+        fleet.publish(ORDERED, &keys.next().expect("a key"), kind, duration)
+    };
+    let message = publish(&fleet, Kind::Healthy, Duration::ZERO);
+    for _ in 0..100 {
+        publish(&fleet, Kind::NeedsNoWork, millis(2_500));
+        fleet.wait(millis(400));
+    }
+    assert_eq!(locked(&fleet.checker).callers(message).last(), Some(&2));
+}
+
+#[test]
+fn the_lanes_of_an_enum_come_together_again_after_a_bad_event() {
+    RANDOM.set(Some(first_seed()));
+    for (relays, variant) in [(2, 0), (2, 2), (3, 1)] {
+        let mut fleet = fleet(&DOOR, relays, 0, Defect::Errors);
+        fleet.publish(DOOR[variant], "bad", Kind::Bad, Duration::ZERO);
+        for _ in 0..900 {
+            fleet.publish(
+                pick(&DOOR),
+                &format!("key-{}", below(100)),
+                Kind::Healthy,
+                millis(pick(&[5, 150])),
+            );
+            fleet.step();
+        }
+        let table = locked(&fleet.table);
+        let is_whole = |lane: &usize| {
+            let holds = |relay| {
+                DOOR.iter()
+                    .all(|topic| table.holds(relay, Queue::published(topic.name), *lane, None))
+            };
+            fleet.processes.iter().any(|process| holds(process.run.id))
+        };
+        assert_eq!(
+            (0..LANES).filter(is_whole).count(),
+            LANES,
+            "{relays} relays, variant {variant}"
         );
     }
 }

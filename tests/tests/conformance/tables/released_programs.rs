@@ -462,6 +462,7 @@ async fn no_message_dies_beside_the_latest_release(db: Db, old: &str, new: &str)
             .await;
         tokio::time::sleep(millis(100)).await;
     }
+    assert_eq!(db.count("state = 'dead'").await, 0);
     assert_each_delivered_in_order(&db, 300).await;
 }
 
