@@ -4,6 +4,7 @@ mod broken_replicas;
 mod connections;
 mod cost;
 mod drains;
+mod handler_kinds;
 mod handover;
 mod notify_queue;
 mod service;
