@@ -32,6 +32,7 @@ UPDATE `my_outbox` SET published_at = UTC_TIMESTAMP(6) WHERE published_at IS NUL
 COMMIT;
 
 -- The second trigger marks a row with a fixed time. The first copies it, unless it was skipped as a duplicate.
+-- Write each of your columns as NEW.name, because the server checks only such names before the trigger runs.
 CREATE TRIGGER `my_outbox_handed_over` AFTER INSERT ON `my_outbox` FOR EACH ROW
     INSERT INTO `outbox` (`id`, `topic`, `key`, `payload`, `created_at`)
     SELECT IF(LENGTH(NEW.id) = 16, CONCAT(NEW.id),

@@ -1,7 +1,7 @@
 -- Moves the unsent rows of the hand-written table "my_outbox" into the outbox. Stop the loop that sends them first. You can run this
 -- script again. A trigger moves the rows that old programs write later.
 --
--- Adapt the columns to your table: id, topic, key, payload, created_at and published_at. If your rows have no key, write NULL for it.
+-- Adapt the function "my_outbox_message" to your table, and `published_at` wherever it appears. If your rows have no key, write NULL for it.
 -- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
 -- Run the script in one transaction.
 
@@ -29,17 +29,41 @@ BEGIN
 END
 $$;
 
+-- The message for one of your rows.
+CREATE OR REPLACE FUNCTION "public"."my_outbox_message"(unsent anyelement)
+RETURNS TABLE (id uuid, topic text, key text, payload json, created_at timestamptz, number numeric) LANGUAGE sql AS $$
+    SELECT coalesce(substring(unsent.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
+        unsent.topic, unsent.key, unsent.payload::json, unsent.created_at,
+        substring(unsent.id::text FROM '^[0-9]+$')::numeric
+$$;
+
+CREATE OR REPLACE FUNCTION "public"."my_outbox_noted"(unsent anyelement) RETURNS anyelement LANGUAGE plpgsql AS $$
+DECLARE
+    noted record := unsent;
+BEGIN
+    noted.published_at := '2000-01-01 +00';
+    RETURN noted;
+END
+$$;
+
+-- Every writer of your table calls these functions, which only compute. Postgres checks their bodies at the first call, so make that here.
+GRANT EXECUTE ON FUNCTION "public"."my_outbox_message", "public"."my_outbox_noted" TO PUBLIC;
+DO $$
+BEGIN
+    PERFORM "public"."my_outbox_message"("public"."my_outbox_noted"(ROW(blank.*)::"my_outbox"))
+    FROM (SELECT) AS one LEFT JOIN "my_outbox" AS blank ON false;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION "public"."my_outbox_handed_over"() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF TG_WHEN = 'BEFORE' THEN
-        NEW.published_at := '2000-01-01 +00';
-        RETURN NEW;
+        RETURN "public"."my_outbox_noted"(NEW);
     END IF;
     -- Ordered topics rely on the transaction having its id before the clock is read.
     PERFORM pg_current_xact_id();
     INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at")
-    VALUES (coalesce(substring(NEW.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
-        NEW.topic, NEW.key, NEW.payload::json, NEW.created_at);
+    SELECT "id", "topic", "key", "payload", "created_at" FROM "public"."my_outbox_message"(NEW);
     RETURN NEW;
 END
 $$;
@@ -54,11 +78,10 @@ CREATE OR REPLACE TRIGGER "my_outbox_handed_over" AFTER INSERT ON "my_outbox"
 
 -- Messages are delivered in the order of their due times. Those are counted back from the oldest row, so newer messages come later.
 INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at", "available_at")
-SELECT coalesce(substring(unsent.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
-    unsent.topic, unsent.key, unsent.payload::json, unsent.created_at,
-    LEAST(min(unsent.created_at) OVER (), now()) - interval '1 microsecond' * row_number() OVER (
-        ORDER BY substring(unsent.id::text FROM '^[0-9]+$')::numeric DESC, unsent.created_at DESC, unsent.ctid DESC)
-FROM "my_outbox" AS unsent
+SELECT m."id", m."topic", m."key", m."payload", m."created_at",
+    LEAST(min(m."created_at") OVER (), now()) - interval '1 microsecond' * row_number() OVER (
+        ORDER BY m."number" DESC, m."created_at" DESC, unsent.ctid DESC)
+FROM "my_outbox" AS unsent, "public"."my_outbox_message"(unsent) AS m
 WHERE unsent.published_at IS NULL
 ON CONFLICT DO NOTHING;
 

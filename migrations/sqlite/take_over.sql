@@ -31,3 +31,6 @@ BEGIN
         NEW.topic, NEW.key, NEW.payload, CAST(round((julianday(NEW.created_at) - 2440587.5) * 86400000) AS INTEGER));
     UPDATE "my_outbox" SET published_at = strftime('%Y-%m-%d %H:%M:%f', 'now') WHERE id = NEW.id;
 END;
+
+-- SQLite checks a trigger when it compiles an INSERT that could fire it. This one inserts nothing.
+INSERT INTO "my_outbox" (published_at) SELECT NULL WHERE 0;

@@ -17,6 +17,8 @@ on_every_database! {
         rows_keep_their_keys_and_their_order,
         #[ignore = "needs the program sqlite3; run scripts/test"]
         a_table_named_outbox_is_taken_over,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        the_script_fails_if_any_column_is_left_unadapted,
     ],
     // The pooler uses one role for all connections.
     direct: [the_script_names_the_grant_that_the_old_writers_need, rows_of_one_transaction_keep_their_order_despite_random_ids],
@@ -76,6 +78,41 @@ async fn rows_keep_their_keys_and_their_order(db: Db) {
     eventually(LONG, || async { judge.count() }, |count| *count >= 32).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.done()["a"], Vec::from_iter(1..=32));
+    owned.remove().await;
+}
+
+async fn the_script_fails_if_any_column_is_left_unadapted(db: Db) {
+    let owned = with_old_table(&db, "events").await;
+    let db = &owned.db;
+    upgrade(db).await;
+    let time = db.pick("timestamptz", "DATETIME(6)", "TEXT");
+    db.execute(&format!(
+        "DROP TABLE events; \
+         CREATE TABLE events (id bigint PRIMARY KEY, kind text, \"key\" text, payload text, created_at {time}, sent_at {time})"
+    ))
+    .await;
+    let write = |id| insert("events", id, "a", id).replace("topic", "kind");
+    let template = script(db, TAKE_OVER);
+    let renames = [(".topic", ".kind"), ("published_at", "sent_at")];
+    let adapt = |sql: &str| {
+        let rename = |sql: String, (old, new)| sql.replace(old, new);
+        renames.into_iter().fold(sql.to_owned(), rename)
+    };
+    let mut rows = 0;
+    for (at, column) in renames.iter().flat_map(|it| template.match_indices(it.0)) {
+        let (before, after) = (&template[..at], &template[at + column.len()..]);
+        let line = before.rsplit('\n').next().expect("a line").trim_start();
+        if !line.starts_with("--") {
+            let sql = adapt(before) + column + &adapt(after);
+            assert!(run_by_client(db, &sql).is_err(), "{line}{column}");
+            rows += 1;
+            db.execute(&write(rows)).await;
+        }
+    }
+    run_by_client(db, &adapt(&template)).expect("takes over");
+    db.execute(&write(rows + 1)).await;
+    assert_eq!(db.count("topic = 'lab.account'").await, i64::from(rows + 1));
+    db.execute("DROP TABLE events").await;
     owned.remove().await;
 }
 
