@@ -217,13 +217,13 @@ impl OutboxBuilder {
         self
     }
 
-    /// Asks the server at each publish whether a transaction is open. Enable this if your code ends transactions with plain SQL, which
+    /// Asks the database at each publish whether a transaction is open. Enable this if your code ends transactions with plain SQL, which
     /// sqlx does not notice.
     ///
-    /// The check costs a round trip, except for most single messages on MariaDB. It is not available on SQLite.
+    /// The check costs a round trip, except for most single messages on MariaDB.
     ///
     /// Default: false on Postgres. True on MySQL and MariaDB, where every `CREATE`, `ALTER` or `TRUNCATE` ends the current
-    /// transaction.
+    /// transaction, and on SQLite, where some errors do.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().strict(true).build()?;

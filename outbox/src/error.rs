@@ -18,7 +18,7 @@ pub struct Error(Box<Kind>);
 pub(crate) enum Kind {
     #[error(
         "no open transaction on this connection: a message published here would commit on its own; \
-         begin a transaction and publish on it (`let mut tx = pool.begin().await?;`)"
+         begin a transaction and publish on it (`let mut tx = pool.begin().await?;`); if you did, an earlier statement has ended it"
     )]
     NotInTransaction,
     #[error("message for topic `{topic}` is invalid: {invalid}")]
@@ -391,11 +391,15 @@ impl Error {
 
     /// Whether MySQL reports an unknown savepoint. Outside a transaction, a savepoint ends with the statement that created it.
     pub(crate) fn is_unknown_savepoint(&self) -> bool {
-        let code = match &*self.0 {
-            Kind::Driver { source, .. } => source.code(),
-            _ => None,
-        };
-        matches!(code, Some("1305" | "42000"))
+        match &*self.0 {
+            Kind::Database { source, .. } => crate::store::is_unknown_savepoint(source),
+            // diesel keeps no codes.
+            Kind::Driver { source, .. } => match source.code() {
+                Some(code) => matches!(code, "1305" | "42000"),
+                None => source.to_string().contains("does not exist"),
+            },
+            _ => false,
+        }
     }
 
     /// Whether the server is unreachable or not ready yet, which a starting relay can wait out.
@@ -487,6 +491,9 @@ impl fmt::Display for Error {
             }
             Kind::Database { source, .. } if crate::store::is_replica(source) => {
                 "if the server is a read-only replica, promote it or connect to the primary"
+            }
+            Kind::Database { source, .. } if crate::store::mixes_collations(source) => {
+                "if the outbox's tables were converted to another character set, `outbox doctor` prints the repair"
             }
             _ => return kind.fmt(f),
         };

@@ -5,10 +5,15 @@ use serde_json::{Value, json};
 
 use crate::{
     args::Doctor,
-    database::Database,
+    database::{Database, Pool},
     failure::{Failure, WORDS},
     show::{counted, print, print_json, safe, wrapped},
 };
+
+/// No check can see how the application begins its transactions, so this is not a finding, and does not affect the exit code.
+const SQLITE_RULE: &str = "a relay is a second writer to this file, also while it is idle. In all of your programs, use WAL, give every \
+    connection a busy timeout, and begin every transaction that writes with BEGIN IMMEDIATE, even if it publishes nothing. Otherwise \
+    they can fail with \"database is locked\"";
 
 pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Failure> {
     match database.reach().await {
@@ -24,11 +29,17 @@ pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Fai
         }
     }
     let is_ok = !findings.iter().any(|it| it.is_error || args.strict);
+    let note = matches!(database.pool, Pool::Sqlite(_)).then_some(SQLITE_RULE);
     let printed = match args.json {
-        true => print_json(
-            &json!({ "ok": is_ok, "findings": Vec::from_iter(findings.iter().map(as_json)) }),
-        ),
-        false => print(&report(&findings)),
+        true => print_json(&json!({
+            "ok": is_ok,
+            "findings": Vec::from_iter(findings.iter().map(as_json)),
+            "notes": note.as_slice(),
+        })),
+        false => {
+            let note = note.map(|note| wrapped(&format!("note: {note}")) + "\n");
+            print(&(note.unwrap_or_default() + &report(&findings)))
+        }
     };
     match printed {
         // A reader such as `head` must not turn the verdict into a success.

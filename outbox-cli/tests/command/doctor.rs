@@ -409,10 +409,10 @@ async fn a_read_only_server_with_an_anonymous_account_is_examined(_: Db) {
 }
 
 async fn a_read_only_file_is_an_error(db: Db) {
-    assert_eq!(
-        run(&db, "doctor --strict").await.ok(),
-        "no problems found\n"
-    );
+    run(&db, "doctor --strict")
+        .await
+        .has("IMMEDIATE")
+        .has("\nno problems found\n");
     examine(&format!("{}?mode=ro", db.url()), "")
         .await
         .are(&["error read_only"]);

@@ -52,6 +52,7 @@ impl Spellings {
         on: &mut On<'_>,
         consumer: &str,
     ) -> Result<Vec<&str>, Error> {
+        store::verify_on_sqlite(outbox.prepared(), on).await?;
         let mut rows = Vec::new();
         if self.all.len() > 1 {
             let stored =
@@ -98,6 +99,7 @@ impl Spellings {
         result: &str,
     ) -> Result<bool, Error> {
         let prepared = outbox.prepared();
+        store::verify_on_sqlite(prepared, on).await?;
         // The usual case needs no lookup: an id that arrived in its canonical spelling has just that row.
         if self.sent() == self.canonical
             && store::keep_result(prepared, on, consumer, &self.canonical, result).await?

@@ -8,7 +8,7 @@ use super::{Enlist, Enlisted, Publication, Publishing, answered, depth};
 use crate::{
     Error, Outbox,
     error::Kind,
-    store::{self, Envelope, On, Predecessor},
+    store::{self, Envelope, Fate, On, Predecessor},
 };
 
 /// Claims skip locked rows, so overlapping replacements could keep a message from every relay indefinitely. Once a message has been
@@ -115,10 +115,10 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
     let mut written = Replacement::New { id };
     for _ in 0..ROUNDS {
         let published = store::insert(outbox, on.reborrow(), slice::from_ref(&new)).await?;
-        if !published[0].is_duplicate() {
+        let Fate::Duplicate { id: found, .. } = published[0].fate else {
             return Ok(written);
-        }
-        let Some(earlier) = store::predecessor(outbox, &mut on, &new).await? else {
+        };
+        let Some(earlier) = store::predecessor(outbox, &mut on, &new, found).await? else {
             continue;
         };
         if earlier.is_sealed && !new.variant.sealed {

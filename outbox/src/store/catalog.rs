@@ -29,6 +29,11 @@ pub(crate) trait Catalog: Send + Sync {
         Ok(())
     }
 
+    /// Finds the tables whose columns no longer have the collation that the statements need.
+    async fn altered_tables(&self) -> Result<Vec<AlteredTable>, Error> {
+        Ok(Vec::new())
+    }
+
     /// See [`Store::tables`](super::Store::tables).
     async fn tables(&self) -> Result<Vec<(String, bool)>, Error> {
         let asked = Privilege::on_each_table();
@@ -157,6 +162,16 @@ pub(crate) struct Exposure {
     /// The quoted names of the tables, separated by commas.
     pub(crate) tables: String,
     pub(crate) revocation: String,
+}
+
+/// A table with columns whose collation was changed.
+#[derive(Debug)]
+pub(crate) struct AlteredTable {
+    /// The quoted name.
+    pub(crate) table: String,
+    pub(crate) columns: Vec<&'static str>,
+    /// The statements that restore the collations.
+    pub(crate) repair: Vec<String>,
 }
 
 /// A limit on the number of connections.

@@ -243,6 +243,16 @@ pub(super) fn is_denied(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Mysql(1142)))
 }
 
+/// A savepoint does not exist, on MySQL.
+pub(crate) fn is_unknown_savepoint(error: &Driver) -> bool {
+    matches!(Code::of(error), Some(Code::Mysql(1305)))
+}
+
+/// Two texts of a statement have different collations, on MySQL.
+pub(crate) fn mixes_collations(error: &Driver) -> bool {
+    matches!(Code::of(error), Some(Code::Mysql(1267 | 1270 | 1271)))
+}
+
 /// Whether the error is a unique key violation on MySQL.
 pub(super) fn is_duplicate(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Mysql(1062)))

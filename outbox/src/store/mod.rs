@@ -114,9 +114,9 @@ pub(crate) use self::{
     announcement::Announcement,
     by_text::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
-        keep_result, predecessor, receive, replace, settle, stored_spellings,
+        keep_result, predecessor, receive, replace, settle, stored_spellings, verify_on_sqlite,
     },
-    catalog::{Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction},
+    catalog::{AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction},
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
     credentials::Provider,
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
@@ -125,6 +125,7 @@ pub(crate) use self::{
     fault::{
         Fault, Foreseen, fault, is_bad_value, is_connection, is_down, is_missing_table,
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
+        is_unknown_savepoint, mixes_collations,
     },
     group_claim::{GroupClaim, GroupMember, GroupRows},
     lanes::{

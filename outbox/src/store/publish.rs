@@ -183,6 +183,12 @@ pub(super) trait Writer: Send {
         Ok(CHUNK_BYTES)
     }
 
+    /// Finds and locks published rows that have the dedup key of one of these envelopes, on a database where an INSERT that runs into such
+    /// a row would block other publishers. It may miss some.
+    async fn taken_keys(&mut self, _chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Runs one INSERT that skips rows whose id or dedup key is taken; see [`Envelope::has_own_id`]. Returns the ids that were written.
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error>;
 
@@ -281,25 +287,31 @@ async fn insert_chunk(
     let mut fates: HashMap<usize, Fate> = HashMap::new();
     let mut open: Vec<usize> = (0..chunk.len()).collect_vec();
     let mut fruitless = 0;
+    let rows = |indexes: &[usize]| indexes.iter().map(|&n| &chunk[n]).collect_vec();
     while !open.is_empty() {
-        // If an id occurs twice in a chunk, each round inserts only its first remaining occurrence.
-        let mut ids = HashSet::new();
-        let first: Vec<usize> = open
-            .iter()
-            .copied()
-            .filter(|&n| ids.insert(chunk[n].id))
-            .collect_vec();
-        let rows: Vec<&Envelope> = first.iter().map(|&n| &chunk[n]).collect_vec();
-        let written = writer.insert(&rows).await?;
         let before = open.len();
-        for n in first {
-            if written.contains(&chunk[n].id) {
-                fates.insert(n, Fate::New);
-                meter::published(chunk[n].topic);
+        let taken = writer.taken_keys(&rows(&open)).await?;
+        mark_duplicates(&taken, chunk, &mut open, &mut fates);
+        let first = first_occurrences(chunk, &open);
+        let has_repeats = first.len() < open.len();
+        if !first.is_empty() {
+            let written = writer.insert(&rows(&first)).await?;
+            for n in first {
+                if written.contains(&chunk[n].id) {
+                    fates.insert(n, Fate::New);
+                    meter::published(chunk[n].topic);
+                }
             }
+            open.retain(|n| !fates.contains_key(n));
         }
-        open.retain(|n| !fates.contains_key(n));
-        resolve(writer, chunk, &mut open, &mut fates).await?;
+        if has_repeats {
+            let taken = writer.taken_keys(&rows(&open)).await?;
+            mark_duplicates(&taken, chunk, &mut open, &mut fates);
+        }
+        if !open.is_empty() {
+            let existing = writer.existing(&rows(&open)).await?;
+            mark_duplicates(&existing, chunk, &mut open, &mut fates);
+        }
         // A conflicting row may be deleted before the lookup finds it. Try again, but only a limited number of times.
         fruitless = if open.len() < before {
             0
@@ -317,18 +329,31 @@ async fn insert_chunk(
     Ok(())
 }
 
-/// Looks up the rows that conflict with the envelopes in `open`, and removes each envelope whose conflict was found from `open`.
-async fn resolve(
-    writer: &mut dyn Writer,
+/// Leaves out the envelopes that repeat the id or the dedup key of an earlier one, so that no INSERT runs into its own rows.
+fn first_occurrences(chunk: &[Envelope], open: &[usize]) -> Vec<usize> {
+    let (mut ids, mut keys, mut first) = (HashSet::new(), HashSet::new(), Vec::new());
+    for &n in open {
+        let envelope = &chunk[n];
+        let key = (envelope.topic, envelope.dedup_key.as_deref());
+        if keys.contains(&key) || !ids.insert(envelope.id) {
+            continue;
+        }
+        // If an id of the publisher's is taken, its dedup key stays free for a later envelope.
+        if envelope.dedup_key.is_some() && !envelope.has_own_id {
+            keys.insert(key);
+        }
+        first.push(n);
+    }
+    first
+}
+
+/// Removes each envelope that conflicts with one of these rows from `open`.
+fn mark_duplicates(
+    existing: &[Existing],
     chunk: &[Envelope],
     open: &mut Vec<usize>,
     fates: &mut HashMap<usize, Fate>,
-) -> Result<(), Error> {
-    if open.is_empty() {
-        return Ok(());
-    }
-    let rows: Vec<&Envelope> = open.iter().map(|&n| &chunk[n]).collect_vec();
-    let existing = writer.existing(&rows).await?;
+) {
     let by_id: HashMap<Uuid, &Existing> = existing.iter().map(|row| (row.id, row)).collect();
     let by_key: HashMap<(&str, &str), &Existing> = existing
         .iter()
@@ -352,5 +377,4 @@ async fn resolve(
         }
         found.is_none()
     });
-    Ok(())
 }

@@ -1,5 +1,6 @@
-//! The conformance suite: publishing, receiving, the tables and the test kit.
+//! The conformance suite: publishing, receiving, the tables, the test kit, and the application around the outbox.
 
+mod neighbours;
 mod publish;
 mod receive;
 mod shapes;

@@ -15,8 +15,8 @@ use crate::{
     error::{Context as _, ENABLE_TLS, Kind},
     sorted::SortShared as _,
     store::{
-        self, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose, Role, Store,
-        Unrouted, Version,
+        self, AlteredTable, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose,
+        Role, Store, Unrouted, Version,
     },
 };
 
@@ -177,6 +177,7 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
         };
         findings.extend(incompatible(&versions, &catalog.tables().await?));
     }
+    findings.extend(converted(catalog.altered_tables().await?));
     match catalog.check_structure().await {
         Err(error) if is_verdict(&error) => {
             findings.push(Finding::of("tables", &error, "use one ordinary table"))
@@ -254,6 +255,19 @@ fn incompatible(versions: &[Version], tables: &[(String, bool)]) -> Option<Findi
         .and_then(|()| super::migrate::none_missing(tables))
         .err()?;
     Some(Finding::of("tables", &error, "migrate the tables"))
+}
+
+fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {
+    let name = |it: &AlteredTable| format!("{} ({})", it.table, it.columns.join(", "));
+    let columns = Vec::from_iter(tables.iter().map(name)).join(", ");
+    (!tables.is_empty()).then(|| {
+        Finding::error(
+            "tables",
+            format!("these columns were converted from `ascii_bin`, so relays cannot read them: {columns}"),
+            "exclude the outbox's tables from such conversions, and run these statements, during which publishers wait",
+        )
+        .with_sql(tables.into_iter().flat_map(|it| it.repair).collect())
+    })
 }
 
 fn undeclared_pooler() -> Finding {

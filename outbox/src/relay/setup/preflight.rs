@@ -11,19 +11,26 @@ use crate::{
         Setup,
         connection::{Connection, with_session, within},
     },
-    store::{self, Store, Uses},
+    store::{self, Fault, Store, Uses, fault},
 };
 
-/// Runs all checks. Returns false if the database is unreachable, which is not an error because the server may still be starting.
-/// The relay then checks the tables before its first claim.
+/// Runs all checks. Returns false if the database is unreachable or busy, which is not an error because the server may still be
+/// starting. The relay then checks the tables before its first claim.
 async fn check(store: &dyn Store, connection: &mut Connection, uses: Uses) -> Result<bool, Error> {
     // Try a direct connection first. It fails immediately if no server is listening, whereas a pool keeps retrying.
+    let mut is_available = true;
     match try_writing(connection).await {
         Err(error) if error.is_down() => {
             tracing::warn!("database unreachable at startup, retrying: {error}");
             return Ok(false);
         }
         Err(error) if error.is_connection() || error.is_config() => return Err(error),
+        Err(error) if fault(&error) == Fault::Busy => {
+            tracing::warn!(
+                "another program is writing to the database at startup, retrying: {error}"
+            );
+            is_available = false;
+        }
         Err(error) if !error.is_schema_mismatch() => {
             check_privileges(store, uses).await?;
             return Err(error);
@@ -38,7 +45,7 @@ async fn check(store: &dyn Store, connection: &mut Connection, uses: Uses) -> Re
     }
     check_privileges(store, uses).await?;
     store::compatible(&versions?)?;
-    Ok(true)
+    Ok(is_available)
 }
 
 /// Tries a write that changes nothing. A relay that cannot open its own connections, or cannot write, should not start.

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     super::{Amended, Amendment, Dialect, On, Prepared, Target},
-    due_of, read,
+    dedup_keys, due_of, read, transaction,
 };
 use crate::{Error, MessageState, collect::CollectVec as _, row::route::Queue};
 
@@ -20,6 +20,7 @@ pub(crate) async fn amend(
     amendment: Amendment,
 ) -> Result<Amended, Error> {
     let (statements, dialect) = (outbox.by_text(), on.dialect());
+    transaction::verify(outbox, on).await?;
     let mut amending = Amending {
         outbox,
         on,
@@ -124,10 +125,11 @@ impl Amending<'_, '_> {
             Target::DedupKey { topic, key } => {
                 let queue = Queue::parse(topic);
                 let asked = json!([queue.topic, key, queue.subscriber]);
-                let mut row = self
-                    .rows(statements.find_by_dedup_key.of(dialect), &asked)
-                    .await?
-                    .pop();
+                let mut row = self.lock_seen(queue, key).await?;
+                if row.is_none() {
+                    let sql = statements.find_by_dedup_key.of(dialect);
+                    row = self.rows(sql, &asked).await?.pop();
+                }
                 if row.is_none() && queue.is_published() {
                     let copies = self
                         .rows(statements.find_copies_by_key.of(dialect), &asked)
@@ -158,6 +160,21 @@ impl Amending<'_, '_> {
         let copies = self.copies(message, has_copy).await?;
         let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
         Ok((copies, is_whole))
+    }
+
+    /// On MySQL, locks the row with this key by its id, if the transaction's snapshot has it. See [`dedup_keys`].
+    async fn lock_seen(&mut self, queue: Queue<&str>, key: &str) -> Result<Option<Locked>, Error> {
+        if self.on.dialect() != Dialect::Mysql {
+            return Ok(None);
+        }
+        let keys = json!([[queue.topic, key, queue.subscriber]]);
+        let verifies = transaction::is_verified(self.outbox, Dialect::Mysql);
+        let seen = dedup_keys::seen(self.outbox, self.on, &keys, verifies).await?;
+        let Some(id) = seen.first() else {
+            return Ok(None);
+        };
+        let (statements, asked) = (self.outbox.by_text(), json!([id, key, queue.subscriber]));
+        Ok(self.rows(&statements.find_seen, &asked).await?.pop())
     }
 
     /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.

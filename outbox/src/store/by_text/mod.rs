@@ -5,10 +5,12 @@
 //! run in their own transactions use this module with every driver.
 
 mod amend;
+mod dedup_keys;
 mod inbox;
 mod publish;
 mod replace;
 mod settle;
+pub(super) mod transaction;
 #[cfg(feature = "testing")]
 mod waiting;
 
@@ -17,6 +19,8 @@ use std::sync::Arc;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
+#[cfg(feature = "mysql")]
+pub(super) use self::dedup_keys::taken_keys;
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::inbox::{roll_back_request, start_request};
 #[cfg(feature = "testing")]
@@ -29,6 +33,7 @@ pub(crate) use self::{
     },
     replace::{Predecessor, free_dedup_key, predecessor, replace},
     settle::settle,
+    transaction::verify_on_sqlite,
 };
 use super::{
     Dialect, Due, Foreign, On, Prepared, Settings, Table,
@@ -123,7 +128,7 @@ statements!(
     insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle, settle_and_keep,
     settle_and_remember, predecessor, replace, free_dedup_key,
     stored_spellings, receive, received, keep_result, advance, is_free, #[cfg(feature = "testing")] waiting;
-    mysql: written, untoken, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor;
+    mysql: written, untoken, seen_by_key, lock_seen, find_seen, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor;
     postgres: unwritten, from_lanes,
 );
 
@@ -194,14 +199,15 @@ impl On<'_> {
 
     /// Like `ask`, but only for a sqlx 0.9 connection.
     async fn texts(&mut self, sql: &Arc<str>, parameter: &str) -> Result<Vec<String>, sqlx::Error> {
-        // The statement is not cached, because a plan made while the table was empty would scan the whole table, and because a pooler
-        // may pass the session on to another client.
+        // A plan that was made while the table was empty would scan the whole table, and a pooler may pass the session on to another
+        // client. Neither applies to MySQL, where a cached statement saves a round trip.
+        let is_cached = self.dialect() == Dialect::Mysql;
         #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
         macro_rules! texts {
             ($connection:expr) => {
                 sqlx::query_scalar(AssertSqlSafe(Arc::clone(sql)))
                     .bind(parameter)
-                    .persistent(false)
+                    .persistent(is_cached)
                     .fetch_all(&mut **$connection)
                     .await
             };
@@ -214,7 +220,7 @@ impl On<'_> {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(connection) => texts!(connection),
             Self::Driver(_) => {
-                let _ = (sql, parameter);
+                let _ = (sql, parameter, is_cached);
                 Err(sqlx::Error::Configuration(
                     "this operation requires a sqlx 0.9 connection".into(),
                 ))

@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Announcement, Dialect, Envelope, Foreign, Prepared, Published,
+        Announcement, Dialect, Envelope, Foreign, On, Prepared, Published,
         publish::{CHUNK_BYTES, Existing, Writer, write},
     },
-    read, unreadable,
+    dedup_keys, read, transaction, unreadable,
 };
 use crate::{Error, MessageState, collect::CollectVec as _, error::Kind};
 
@@ -22,33 +22,25 @@ pub(super) const ANNOUNCEMENT: &str = "split_part(right($1::text, 80), chr(34), 
 
 pub(crate) async fn insert(
     outbox: &Prepared,
-    mut on: Foreign<'_>,
+    on: Foreign<'_>,
     envelopes: &[Envelope],
 ) -> Result<Vec<Published>, Error> {
-    if on.dialect == Dialect::Mysql && outbox.settings().strict.unwrap_or(true) {
-        verify_transaction(&mut on).await?;
-    }
-    let published = write(&mut Inserts { outbox, on }, envelopes).await?;
+    let mut inserts = Inserts {
+        outbox,
+        has_to_verify: transaction::is_verified(outbox, on.dialect),
+        on,
+    };
+    let published = write(&mut inserts, envelopes).await?;
+    inserts.verify_transaction().await?;
     outbox.published().send_replace(());
     Ok(published)
-}
-
-/// On MySQL, DDL ends a transaction without the driver noticing. Outside a transaction, a savepoint ends with the statement that
-/// created it, so releasing it fails.
-async fn verify_transaction(on: &mut Foreign<'_>) -> Result<(), Error> {
-    const DOING: &str = "asking for the open transaction";
-    on.ask(DOING, "SAVEPOINT outbox_in_transaction", None)
-        .await?;
-    let released = on.ask(DOING, "RELEASE SAVEPOINT outbox_in_transaction", None);
-    match released.await {
-        Err(error) if error.is_unknown_savepoint() => Err(Error::new(Kind::NotInTransaction)),
-        released => released.map(drop),
-    }
 }
 
 struct Inserts<'a, 't> {
     outbox: &'a Prepared,
     on: Foreign<'t>,
+    /// The database has not yet confirmed that a transaction is open.
+    has_to_verify: bool,
 }
 
 /// Statements below this size are sent without checking the server's `max_allowed_packet`.
@@ -58,6 +50,13 @@ pub(super) const SMALL: usize = 64 * 1024;
 pub(super) const OVERHEAD: usize = 4 * 1024;
 
 impl Inserts<'_, '_> {
+    async fn verify_transaction(&mut self) -> Result<(), Error> {
+        if !std::mem::take(&mut self.has_to_verify) {
+            return Ok(());
+        }
+        transaction::verify(self.outbox, &mut On::Driver(self.on.reborrow())).await
+    }
+
     /// Reads MySQL's `max_allowed_packet`. The server answers a larger packet by closing the connection.
     async fn packet(&mut self) -> Result<usize, Error> {
         let packet = &self.outbox.by_text().packet;
@@ -161,7 +160,16 @@ impl Writer for Inserts<'_, '_> {
         Ok((self.packet().await? / 8).clamp(1, CHUNK_BYTES))
     }
 
+    async fn taken_keys(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
+        if self.on.dialect != Dialect::Mysql {
+            return Ok(Vec::new());
+        }
+        let mut on = On::Driver(self.on.reborrow());
+        dedup_keys::taken_keys(self.outbox, &mut on, chunk, &mut self.has_to_verify).await
+    }
+
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
+        self.verify_transaction().await?;
         let statements = self.outbox.by_text();
         let (token, unknown) = (Uuid::new_v4(), self.without_copies(chunk).await?);
         let chunk = &*unknown;
@@ -221,7 +229,7 @@ impl Writer for Inserts<'_, '_> {
     }
 }
 
-fn existing_of(answer: &str) -> Result<Existing, Error> {
+pub(super) fn existing_of(answer: &str) -> Result<Existing, Error> {
     let (id, topic, dedup_key, state): (Uuid, String, Option<String>, String) = read(answer)?;
     Ok(Existing {
         id,

@@ -26,14 +26,16 @@ pub(crate) struct Predecessor {
     pub(crate) is_sealed: bool,
 }
 
-/// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends.
+/// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends. `id` is the message that
+/// the INSERT has found.
 pub(crate) async fn predecessor(
     outbox: &Prepared,
     on: &mut On<'_>,
     envelope: &Envelope,
+    id: Uuid,
 ) -> Result<Option<Predecessor>, Error> {
     let sql = outbox.by_text().predecessor.of(on.dialect());
-    let asked = json!([envelope.topic, envelope.dedup_key]).to_string();
+    let asked = json!([envelope.topic, envelope.dedup_key, on.id(id)]).to_string();
     let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
         return Ok(None);
     };

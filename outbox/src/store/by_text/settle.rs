@@ -14,6 +14,7 @@ pub(crate) async fn settle(
 ) -> Result<bool, Error> {
     const DOING: &str = "settling the message in its handler's transaction (call `settle_in` before any other statement)";
     let (statements, dialect) = (outbox.by_text(), on.dialect());
+    super::verify_on_sqlite(outbox, on).await?;
     let asked = json!([on.id(lease.message), on.id(lease.token)]).to_string();
     let is_mysql = dialect == Dialect::Mysql;
     if is_mysql && on.ask(DOING, &statements.leased, &asked).await?.is_empty() {

@@ -7,10 +7,10 @@ use sqlx::{Executor as _, Row as _, mysql::MySqlRow};
 
 use super::{
     super::{
-        Catalog, ConnectionLimit, CurrentRole, Dialect, Exposure, Privilege, Store as _, Version,
-        sql::block,
+        AlteredTable, Catalog, ConnectionLimit, CurrentRole, Dialect, Exposure, Privilege,
+        Store as _, Version, sql::block,
     },
-    Mysql,
+    Mysql, collations,
     privileges::{self, quoted},
     rendered,
     version::Server,
@@ -64,6 +64,11 @@ impl Catalog for Mysql {
                 name.replace('`', "``")
             )
         }))
+    }
+
+    async fn altered_tables(&self) -> Result<Vec<AlteredTable>, Error> {
+        let altered = collations::altered(self).await;
+        altered.context("reading the columns' collations")
     }
 
     async fn applied_migrations(&self) -> Result<Vec<Version>, Error> {

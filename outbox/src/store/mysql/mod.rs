@@ -18,6 +18,7 @@
 
 mod catalog;
 mod claim;
+mod collations;
 mod connect;
 mod in_order;
 mod key_routes;

@@ -16,7 +16,9 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Due, Envelope, Prepared, Published,
+        Dialect, Due, Envelope, On, Prepared, Published,
+        by_text::{taken_keys, transaction},
+        is_unknown_savepoint,
         publish::{CHUNK_BYTES, Existing, Writer, write},
         row::Columns as _,
         sql::{block, fill_state},
@@ -46,8 +48,7 @@ pub(super) struct Statements {
     by_key: Arc<str>,
 }
 
-/// Fails outside a transaction, where a savepoint ends with the statement that created it. The check is needed because DDL ends a
-/// transaction without sqlx noticing.
+/// The check of [`transaction`], in one round trip.
 const VERIFY_TRANSACTION: &str =
     "SAVEPOINT outbox_in_transaction; RELEASE SAVEPOINT outbox_in_transaction";
 
@@ -102,14 +103,12 @@ pub(crate) async fn insert(
     let mut inserts = Inserts {
         outbox,
         connection,
-        has_to_verify: outbox.settings().strict.unwrap_or(true),
+        has_to_verify: transaction::is_verified(outbox, Dialect::Mysql),
         seen: HashMap::new(),
         freed: HashSet::new(),
     };
-    if !matches!(envelopes, [row] if inserts.may_verify_itself(row)) {
-        inserts.verify_transaction().await?;
-    }
     let published = write(&mut inserts, envelopes).await?;
+    inserts.verify_transaction().await?;
     outbox.published().send_replace(());
     Ok(published)
 }
@@ -148,10 +147,7 @@ impl Inserts<'_> {
             .execute(&mut *self.connection)
             .await
         {
-            // ER_SP_DOES_NOT_EXIST
-            Err(error) if super::code(&error) == Some(1305) => {
-                Err(Error::new(Kind::NotInTransaction))
-            }
+            Err(error) if is_unknown_savepoint(&error) => Err(Error::new(Kind::NotInTransaction)),
             answer => answer.map(drop).context("asking for the open transaction"),
         }
     }
@@ -172,6 +168,7 @@ impl Inserts<'_> {
         let query = Self::of_row(&statements.one_in_transaction, row).bind(row.expires.is_some());
         let done = query.execute(&mut *self.connection).await;
         if done.context(PUBLISHING)?.rows_affected() > 0 {
+            self.has_to_verify = false;
             return Ok(true);
         }
         self.verify_transaction().await?;
@@ -347,7 +344,13 @@ impl Writer for Inserts<'_> {
         Ok((self.packet().await? / 8).clamp(1, CHUNK_BYTES))
     }
 
+    async fn taken_keys(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
+        let mut on = On::Mysql(self.connection);
+        taken_keys(self.outbox, &mut on, chunk, &mut self.has_to_verify).await
+    }
+
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
+        self.verify_transaction().await?;
         self.look_for_own_ids(chunk).await.context(PUBLISHING)?;
         let mut chunk = chunk.to_vec();
         chunk.retain(|row| !self.seen.contains_key(&row.id));
@@ -364,10 +367,12 @@ impl Writer for Inserts<'_> {
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
         if let [row] = chunk
             && self.has_to_verify
+            && self.may_verify_itself(row)
             && self.write_in_transaction(row).await?
         {
             return Ok(1);
         }
+        self.verify_transaction().await?;
         let statements = &self.outbox.mysql().publish;
         let (one, many) = (&statements.one_fresh, &statements.many_fresh);
         let written = self.write(chunk, one, many, None).await?;

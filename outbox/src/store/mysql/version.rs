@@ -97,7 +97,7 @@ impl Server {
             "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; \
              SET SESSION TRANSACTION READ WRITE; \
              SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', \
-             autocommit = 1, innodb_lock_wait_timeout = {}, wait_timeout = {idle}",
+             autocommit = 1, sql_safe_updates = 0, innodb_lock_wait_timeout = {}, wait_timeout = {idle}",
             seconds(limits.lock)
         );
         match self {

@@ -2,13 +2,16 @@
 
 use futures_util::future::BoxFuture;
 use sqlx::{
-    Executor as _, PgConnection, Row as _,
-    postgres::{PgConnectOptions, PgSslMode},
+    AssertSqlSafe, Executor as _, PgConnection, Row as _,
+    postgres::{PgConnectOptions, PgRow, PgSslMode},
 };
 
+use super::DEFAULT_SCHEMA;
 use crate::store::{
-    Credentials, DbTime, Login, ServerId, ServerStatus, connector::Networked,
-    fault::lacks_privilege, sql::block,
+    Credentials, DbTime, Login, ServerId, ServerStatus, Table,
+    connector::Networked,
+    fault::lacks_privilege,
+    sql::{block, fill},
 };
 
 impl Networked for sqlx::Postgres {
@@ -44,27 +47,48 @@ impl Networked for sqlx::Postgres {
     }
 
     fn is_writable(connection: &mut PgConnection) -> BoxFuture<'_, Result<bool, sqlx::Error>> {
-        Box::pin(async { Ok(status(connection).await?.0.check_writable(false).is_ok()) })
+        Box::pin(async {
+            Ok(status(connection, None)
+                .await?
+                .0
+                .check_writable(false)
+                .is_ok())
+        })
     }
 }
 
-/// Also returns whether the session's transactions are read-only by default, for whatever reason.
+/// Also returns whether the session's transactions are read-only by default, for whatever reason. Looks for a subscription to `table`.
 ///
 /// Needs no transaction behind a pooler, because the statements are not prepared.
 pub(super) async fn status(
     connection: &mut PgConnection,
+    table: Option<&Table>,
 ) -> Result<(ServerStatus, bool), sqlx::Error> {
-    let row = match connection
-        .fetch_one(block!("sql/servers.sql", status))
-        .await
-    {
-        Err(error) if lacks_privilege(&error) => {
-            connection
-                .fetch_one(block!("sql/servers.sql", status_without_catalogs))
-                .await?
-        }
-        row => row?,
+    let with = |subscription: &str| {
+        fill(
+            block!("sql/servers.sql", status),
+            "subscription",
+            subscription,
+        )
     };
+    // A table's name cannot contain a quote.
+    let complete = table.map(|table| {
+        let schema = table.schema().unwrap_or(DEFAULT_SCHEMA);
+        let subscription = fill(block!("sql/servers.sql", subscription), "schema", schema);
+        with(&fill(&subscription, "table", table.name()))
+    });
+    // Each form reads fewer catalogs than the one before.
+    for sql in complete.into_iter().chain([with("NULL::text")]) {
+        match connection.fetch_one(AssertSqlSafe(sql)).await {
+            Err(error) if lacks_privilege(&error) => {}
+            row => return read_status(&row?),
+        }
+    }
+    let sql = block!("sql/servers.sql", status_without_catalogs);
+    read_status(&connection.fetch_one(sql).await?)
+}
+
+fn read_status(row: &PgRow) -> Result<(ServerStatus, bool), sqlx::Error> {
     let status = ServerStatus {
         id: ServerId {
             started_at: row.try_get(0)?,
@@ -75,6 +99,7 @@ pub(super) async fn status(
         read_only_by: row
             .try_get::<bool, _>(4)?
             .then_some("default_transaction_read_only"),
+        subscription: row.try_get(6)?,
     };
     Ok((status, row.try_get(5)?))
 }

@@ -97,7 +97,9 @@ impl Connected {
         };
         crate::store::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
         let (status, is_read_only_by_default) =
-            status(&mut connection).await.context(CONNECTING)?;
+            status(&mut connection, Some(&outbox.settings().table))
+                .await
+                .context(CONNECTING)?;
         if let Err(error) = status.check_writable(limits.ignores_read_only) {
             // The relay keeps retrying, and the server would log each connection that is only dropped.
             let _ = connection.close().await;
@@ -237,7 +239,8 @@ impl Session for Connected {
     }
 
     async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
-        Ok(status(&mut self.connection).await?.0)
+        let table = &self.outbox.settings().table;
+        Ok(status(&mut self.connection, Some(table)).await?.0)
     }
 
     async fn notify_relays(&mut self) -> Result<(), sqlx::Error> {

@@ -52,8 +52,15 @@ pub(super) fn inbox_script(table: &Table) -> String {
 }
 
 pub(super) async fn migrate_inbox(store: &Sqlite) -> Result<(), Error> {
-    let script = inbox_script(&store.outbox.settings().table);
-    run(store, script).await.context("creating the inbox table")
+    const OPERATION: &str = "creating the inbox table";
+    let table = &store.outbox.settings().table;
+    // The script creates the index last. If that exists, there is no need to wait for the write lock.
+    let index = sqlx::query("SELECT 1 FROM main.sqlite_schema WHERE name = ?1")
+        .bind(format!("{}_inbox_at", table.name()));
+    match index.fetch_optional(&store.pool).await.context(OPERATION)? {
+        Some(_) => Ok(()),
+        None => run(store, inbox_script(table)).await.context(OPERATION),
+    }
 }
 
 pub(super) async fn end_transition(store: &Sqlite) -> Result<(), Error> {
@@ -92,6 +99,10 @@ const BETWEEN_PAUSES: Duration = Duration::from_millis(100);
 
 async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result<(), Error> {
     let known = history(store, connection).await.context(OPERATION)?;
+    if complete_format(&known) >= LATEST {
+        // There is nothing to apply, so do not wait for the write lock.
+        return compatible(&known);
+    }
     let mut steps = Steps {
         store,
         connection,

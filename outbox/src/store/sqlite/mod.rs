@@ -4,6 +4,7 @@
 //! statistics, and those are likely to have been collected while the outbox was empty, as it usually is.
 
 mod claim;
+mod file;
 mod in_order;
 mod lanes;
 mod listed;
@@ -20,12 +21,11 @@ mod testing;
 mod values;
 mod write_lock;
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqliteConnection,
-    SqlitePool, Transaction,
+    AssertSqlSafe, ConnectOptions as _, Connection as _, SqliteConnection, SqlitePool, Transaction,
     sqlite::{SqliteArguments, SqliteConnectOptions},
 };
 
@@ -34,9 +34,9 @@ pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
 pub(super) use self::{publish::insert, values::bind};
 use super::{
-    Access, Admin, Dialect, Executor, Limits, ListenerAddress, ListenerFactory, MigrationScript,
-    MissingPrivileges, On, Prepared, Session, Settings, Store, Uses, Version, admin::Connection,
-    pool::Database, sql::expand,
+    Access, Admin, Claims as _, Dialect, Executor, Limits, ListenerAddress, ListenerFactory,
+    MigrationScript, MissingPrivileges, On, Prepared, ServerId, ServerStatus, Session, Settings,
+    Store, Uses, Version, admin::Connection, pool::Database, sql::expand,
 };
 use crate::{Error, error::Context as _};
 
@@ -131,21 +131,6 @@ fn query(sql: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(Arc::clone(sql)))
 }
 
-/// Asks SQLite, because a URL, a file name, an option and a VFS can each select a database in memory.
-async fn refuse_memory(connection: &mut SqliteConnection) -> Result<(), Error> {
-    let main = connection.fetch_one("PRAGMA database_list").await;
-    let file = main.and_then(|row| row.try_get::<Vec<u8>, _>("file"));
-    let file = file.context("connecting the relay")?;
-    // SQLite reports the full path of a file.
-    if !std::path::Path::new(&*String::from_utf8_lossy(&file)).has_root() {
-        return Err(Error::config(
-            "a relay cannot serve a SQLite database in memory, because its connections would see different databases or lock \
-             each other out; use a file, which may be temporary",
-        ));
-    }
-    Ok(())
-}
-
 #[async_trait]
 impl Store for Sqlite {
     fn admin(&self) -> &Admin {
@@ -213,7 +198,7 @@ impl Store for Sqlite {
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
         let options = self.pool.connect_options();
-        let options = SqliteConnectOptions::clone(&options)
+        let options = file::with_private_cache(SqliteConnectOptions::clone(&options))
             .create_if_missing(false)
             // Buffer a whole claim, so that SQLite's thread does not have to wait for the relay's.
             .row_buffer_size(1_024)
@@ -222,8 +207,12 @@ impl Store for Sqlite {
             // Leave the rest of the time for a fallback; see `settle::renew`.
             .busy_timeout(limits.statement / 2);
         let mut connection = options.connect().await.context("connecting the relay")?;
-        refuse_memory(&mut connection).await?;
+        let path = file::path(&mut connection).await?;
+        let opened_file = file::identity(&path);
+        file::warn_without_wal(&mut connection, &path).await;
         Ok(Box::new(Connected {
+            path,
+            opened_file,
             outbox: self.outbox.clone(),
             connection,
             patience: limits.statement / 3,
@@ -252,6 +241,9 @@ impl Store for Sqlite {
 struct Connected {
     outbox: Prepared,
     connection: SqliteConnection,
+    path: PathBuf,
+    /// The file that was at the path when the connection was opened.
+    opened_file: ServerId,
     /// How long a renewal waits for the write lock that this relay's connections share.
     patience: Duration,
     write_lock: Arc<WriteLock>,
@@ -291,6 +283,17 @@ impl Session for Connected {
             &self.outbox,
             Connection::Sqlite { tx, write_lock },
         ))
+    }
+
+    fn server(&self) -> ServerId {
+        self.opened_file
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        Ok(ServerStatus {
+            id: file::identity(&self.path),
+            ..ServerStatus::writable(self.now().await?)
+        })
     }
 
     async fn changed(&mut self) -> Result<bool, sqlx::Error> {

@@ -9,10 +9,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Dialect, Envelope, Prepared, Published,
+        Dialect, Envelope, On, Prepared, Published,
         publish::{Existing, Writer, write},
         row::Columns as _,
         sql::{block, expand, fill, fill_state},
+        verify_on_sqlite,
     },
     Query,
 };
@@ -75,6 +76,7 @@ pub(crate) async fn insert(
     connection: &mut SqliteConnection,
     envelopes: &[Envelope],
 ) -> Result<Vec<Published>, Error> {
+    verify_on_sqlite(outbox, &mut On::Sqlite(connection)).await?;
     write(&mut Inserts { outbox, connection }, envelopes).await
 }
 

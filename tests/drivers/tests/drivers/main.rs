@@ -7,6 +7,7 @@ mod blocking;
 mod connect;
 mod diesel_async;
 mod idempotency;
+mod neighbours;
 mod sea_orm;
 mod sqlx_0_8;
 mod tokio_postgres;

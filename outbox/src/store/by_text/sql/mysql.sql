@@ -59,6 +59,25 @@ SELECT CAST(JSON_ARRAY(LOWER(HEX(o.message_id)), o.topic, NULL, o.state) AS CHAR
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id);
 
+-- name: seen_by_key
+-- Binds `[[topic, dedup_key, subscriber], ...]`. Takes no locks. At SERIALIZABLE every read locks, so there it reads nothing.
+SELECT LOWER(HEX(o.id)) AS answer
+FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]',
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
+    ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
+    AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
+WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE';
+
+-- name: lock_seen
+-- Binds `[id, ...]`, and answers like `existing`. A shared lock would deadlock two transactions that go on to change the row.
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(IF(o.subscriber = '', o.dedup_key, NULL) USING utf8mb4), o.state)
+    AS CHAR) AS answer
+FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+/*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
+
 -- name: existing_by_key
 -- Binds `[[id, topic, dedup_key], ...]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(o.dedup_key USING utf8mb4), o.state) AS CHAR) AS answer
@@ -74,6 +93,16 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+/*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
+
+-- name: find_seen
+-- Binds `[id, dedup_key, subscriber]`. The row may have lost its key, or got a subscriber, since the snapshot.
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]',
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.dedup_key = CAST(asked.dedup_key AS BINARY)
+    AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_by_dedup_key
@@ -140,17 +169,15 @@ SET o.available_at = IFNULL((UTC_TIMESTAMP(6) + INTERVAL asked.delay MICROSECOND
 WHERE o.state = 'pending';
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`, and locks the row.
+-- Binds `[topic, dedup_key, id]`, and locks the row. It goes by the id, so that it locks no gap of the index `dedup`.
 -- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
     IF(o.state = 'pending' AND o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL AND o.lane = 0, 1, 0),
     IFNULL(o.late_replacements, 0), TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6)),
     IF(o.sealed, 1, 0)) AS CHAR) AS answer
-FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
-    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
-STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
-    ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
-    AND o.dedup_key = CAST(asked.dedup_key AS BINARY) AND o.subscriber = ''
+FROM JSON_TABLE(?, '$' COLUMNS (dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', id CHAR(32) PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.dedup_key = CAST(asked.dedup_key AS BINARY) AND o.subscriber = ''
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: replace

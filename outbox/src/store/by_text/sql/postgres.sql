@@ -115,7 +115,7 @@ WHERE o.id = due.id AND o.state = 'pending'
 RETURNING o.id::text AS answer;
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`, and locks the row.
+-- Binds `[topic, dedup_key, id]`, and locks the row. Only MySQL uses the id.
 -- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT json_build_array(id,
     (state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0)::int,

@@ -70,7 +70,7 @@ WHERE id = ?1->>0 AND state = 'pending'
 RETURNING id AS answer;
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`. The preceding INSERT has taken the file's write lock.
+-- Binds `[topic, dedup_key, id]`. Only MySQL uses the id. The preceding INSERT has taken the file's write lock.
 -- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT json_array(id, state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0,
     ifnull(late_replacements, 0),

@@ -39,6 +39,11 @@ SELECT name FROM (SELECT CAST(IFNULL(?, DATABASE()) AS CHAR) AS name) AS own
 WHERE FALSE /*!80022 OR CAST(name AS BINARY) IN (
     SELECT CAST(schema_name AS BINARY) FROM information_schema.schemata_extensions WHERE options LIKE '%READ ONLY=1%') */;
 
+-- name: not_ascii
+-- Binds the outbox's schema, and the start of its tables' names.
+SELECT CAST(table_name AS CHAR), CAST(column_name AS CHAR) FROM information_schema.columns
+WHERE table_schema = IFNULL(?, DATABASE()) AND LOCATE(CAST(? AS BINARY), CAST(table_name AS BINARY)) = 1 AND collation_name <> 'ascii_bin';
+
 -- name: unencrypted_clients
 -- Binds the outbox's schema, and the start of its tables' names. Recognizes a session by its prepared statements. Without the performance
 -- schema, which MariaDB turns off by default, it finds none.

@@ -22,7 +22,8 @@ WHERE o.late_replacements IS NOT NULL AND EXISTS (SELECT 1 FROM `outbox_settings
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
 -- A replay has no `copies`, and drops the dedup key and its window.
--- A copy is skipped if its subscriber still has its id or its dedup key.
+-- A copy is skipped if its subscriber still has its id or its dedup key. The join finds the key without a lock, because an INSERT that
+-- runs into the index waits for that row's handler, and meanwhile blocks publishers.
 INSERT INTO `outbox` (id, subscriber, topic, lane, version, sealed, share, seq, `key`, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
     dedup_window_ms, source, source_id)
@@ -34,7 +35,9 @@ SELECT UNHEX(asked.m_copy), asked.m_subscriber, o.topic, o.lane, o.version, o.se
 FROM JSON_TABLE(?3, '$[*]' COLUMNS (m_id CHAR(32) PATH '$[0]', m_copy CHAR(32) PATH '$[1]',
     m_subscriber VARCHAR(255) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)
-WHERE o.erased_at IS NULL AND o.remembered_until IS NULL
+LEFT JOIN `outbox` AS taken FORCE INDEX (dedup) ON ?1 IS NOT NULL AND taken.topic = o.topic AND taken.dedup_key = o.dedup_key
+    AND taken.subscriber = {{ascii(asked.m_subscriber)}}
+WHERE o.erased_at IS NULL AND o.remembered_until IS NULL AND taken.id IS NULL
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: drop_repeated

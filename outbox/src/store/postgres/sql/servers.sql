@@ -19,10 +19,19 @@ SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, d.oid
         CASE WHEN current_setting('default_transaction_read_only')::boolean
             THEN (SELECT source IN ('configuration file', 'command line') FROM pg_settings WHERE name = 'default_transaction_read_only')
             ELSE false END),
-    current_setting('default_transaction_read_only')::boolean, current_user
+    current_setting('default_transaction_read_only')::boolean, <<subscription>>, current_user
 FROM pg_database AS d WHERE d.datname = current_database();
 
 -- name: status_without_catalogs
 -- The fallback for roles that may not read those catalogs. It cannot tell whose setting makes the session read-only.
 SELECT 0::bigint, 0::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, pg_is_in_recovery(),
-    current_setting('default_transaction_read_only')::boolean, current_setting('default_transaction_read_only')::boolean;
+    current_setting('default_transaction_read_only')::boolean, current_setting('default_transaction_read_only')::boolean, NULL::text;
+
+-- name: subscription
+-- Relays on both sides of a subscription insert the same minutes into the traffic table, and that conflict stops the replication of all
+-- tables. A subscription to the message table alone can be meant for a relay. Looking the table up by name needs no privilege.
+(SELECT min(s.subname::text) FROM pg_subscription AS s
+    JOIN pg_subscription_rel AS r ON r.srsubid = s.oid
+    JOIN pg_class AS c ON c.oid = r.srrelid
+    JOIN pg_namespace AS n ON n.oid = c.relnamespace
+    WHERE s.subenabled AND n.nspname = '<<schema>>' AND c.relname = '<<table>>_traffic');

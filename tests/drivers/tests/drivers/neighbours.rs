@@ -1,0 +1,79 @@
+//! Other drivers do not harm the application's transactions either.
+
+use diesel::{
+    Connection as _, MysqlConnection, SqliteConnection, connection::SimpleConnection as _,
+};
+use outbox::Publish as _;
+use outbox_tests::{Db, recorder::Task};
+use sea_orm::{
+    ConnectionTrait as _, Database, SqliteTransactionMode, TransactionOptions,
+    TransactionTrait as _,
+};
+
+/// Makes SQLite roll the transaction back.
+const CONFLICT: &str = "INSERT INTO orders VALUES (1), (1)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_driver_publishes_after_sqlite_has_rolled_back() {
+    let (db, task) = (Db::sqlite().await, Task::named("undone"));
+    db.execute("CREATE TABLE orders (id UNIQUE ON CONFLICT ROLLBACK)")
+        .await;
+    let (file, mut refusals) = (db.url().replace("sqlite://", ""), Vec::new());
+
+    // Each transaction begins as the manual says.
+    let mut connection = SqliteConnection::establish(&file).expect("connects");
+    let _ = connection.immediate_transaction(|tx| {
+        tx.batch_execute(CONFLICT).expect_err("rolls back");
+        refusals.push(task.publish_sync(tx));
+        Ok::<_, diesel::result::Error>(())
+    });
+
+    let mut connection = rusqlite::Connection::open(&file).expect("opens");
+    let tx = connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate);
+    let mut tx = tx.expect("begins");
+    tx.execute_batch(CONFLICT).expect_err("rolls back");
+    refusals.push(task.publish_sync(&mut tx));
+
+    let connection = Database::connect(db.url()).await.expect("connects");
+    let options = TransactionOptions {
+        sqlite_transaction_mode: Some(SqliteTransactionMode::Immediate),
+        ..TransactionOptions::default()
+    };
+    let mut tx = connection
+        .begin_with_options(options)
+        .await
+        .expect("begins");
+    tx.execute_unprepared(CONFLICT)
+        .await
+        .expect_err("rolls back");
+    refusals.push(task.publish(&mut tx).await);
+    tx.commit().await.expect_err("has ended");
+
+    assert_eq!(refusals.len(), 3);
+    for refusal in refusals {
+        assert!(refusal.expect_err("would commit").is_not_in_transaction());
+    }
+    assert_eq!(db.count("1 = 1").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
+    let (db, task) = (Db::mariadb().await, Task::named("keyed"));
+    let keyed = task.publication().dedup_key("é🦀");
+    db.publish(&keyed).await;
+    let connect = || MysqlConnection::establish(&db.url()).expect("connects");
+    let (mut first, mut second) = (connect(), connect());
+    second
+        .batch_execute("SET innodb_lock_wait_timeout = 1")
+        .expect("is set");
+    first
+        .transaction(|first| {
+            assert!(keyed.publish_sync(first)?.is_duplicate());
+            second.transaction(|second| {
+                Ok::<_, Box<dyn std::error::Error>>(task.publish_sync(second)?)
+            })
+        })
+        .expect("does not wait");
+    db.remove().await;
+}
