@@ -44,6 +44,23 @@ SELECT CAST(JSON_ARRAY(LOWER(HEX(o.message_id)), o.topic, NULL, o.state) AS CHAR
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id);
 
+-- name: seen_by_key
+SELECT LOWER(HEX(o.id)) AS answer
+FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]',
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
+    ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
+    AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
+WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE';
+
+-- name: lock_seen
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(IF(o.subscriber = '', o.dedup_key, NULL) USING utf8mb4), o.state)
+    AS CHAR) AS answer
+FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+/*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
+
 -- name: receive
 INSERT INTO `outbox_inbox` (consumer, message, fingerprint, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_fingerprint, UNHEX(asked.m_token)

@@ -136,8 +136,10 @@ def _sqlalchemy(connection: Any) -> _Link:
 
     dialect, raw = _dialect(connection.dialect.name), connection.connection.dbapi_connection
     autocommit = getattr(raw, "autocommit", None)
-    # By default, sqlite3 begins a transaction only at the first INSERT.
-    is_open = autocommit is False or (dialect == "sqlite" and autocommit is not True and raw.isolation_level is not None)
+    is_open = autocommit is False
+    if dialect == "sqlite":
+        # By default, sqlite3 begins a transaction only at the first INSERT. Otherwise SQLite is asked, because an error can end one.
+        is_open = not isinstance(autocommit, bool) and raw.isolation_level is not None
     return _Link(dialect, run, {"numeric_dollar": "$1", "qmark": "?"}.get(connection.dialect.paramstyle), is_open)
 
 
@@ -168,7 +170,7 @@ def _link(tx: Any) -> _Link:
     if hasattr(tx, "in_atomic_block"):
         if not tx.in_atomic_block and tx.get_autocommit():
             raise NotInTransaction
-        return _Link(_dialect(tx.vendor), by_cursor, "%s", is_open=tx.vendor != "mysql" and tx.in_atomic_block)
+        return _Link(_dialect(tx.vendor), by_cursor, "%s", is_open=tx.vendor == "postgresql" and tx.in_atomic_block)
     if hasattr(tx, "get_bind"):
         # The ORM's pending changes take their row locks first, on which the order of a key's messages depends.
         if tx.autoflush and not getattr(tx, "_flushing", False):

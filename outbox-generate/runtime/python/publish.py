@@ -162,7 +162,7 @@ class Prepared:
         key, dedup_key, own_id = options.get("key"), options.get("dedup_key"), options.get("id")
         key = _key_of(contract.key, message) if key is None else key
         key = None if key is None else _storable(key, "key", _LONGEST_KEY)
-        self._dedup_key = None if dedup_key is None else _storable(dedup_key, "dedup_key", _LONGEST_KEY)
+        self.dedup_key = None if dedup_key is None else _storable(dedup_key, "dedup_key", _LONGEST_KEY)
         _ensure(own_id is None or _canonical_uuid(str(own_id)) is not None, "id", "must be a UUID")
         self.id = None if own_id is None else uuid.UUID(str(own_id).lower())
         #: Whether the message can't be a duplicate.
@@ -177,6 +177,7 @@ class Prepared:
         lane, share = _lane_of(key if contract.ordered else None), _lane_of(_key_of(contract.tenant, message))
         headers = _headers_of(options)
         self.size = size + sum(len(text.encode()) for text in (headers, key, dedup_key) if text)
+        self.topic = contract.topic
         self._contents = (contract.topic, contract.version, key, payload, headers)
         self._delivery = (lane, 0, share, expires, on_expiry, None, window)
 
@@ -184,7 +185,7 @@ class Prepared:
         """The values of the INSERT. Times are rounded up to the database's unit."""
         unit = _MILLISECOND if dialect == "sqlite" else timedelta(microseconds=1)
         due = [None if span is None else -(-span // unit) for span in self._due]
-        return [row_id, *self._contents, *due, self._dedup_key, token, *self._delivery]
+        return [row_id, *self._contents, *due, self.dedup_key, token, *self._delivery]
 
 
 def _milliseconds(span: timedelta | None, name: str, least: int) -> int | None:
@@ -296,6 +297,12 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
     """MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed."""
     token = os.urandom(16).hex()
     rows = {row_id.hex: message for row_id, message in chunk.items()}
+    taken = yield from _taken_keys(link, rows.values())
+    for row_id, message in list(rows.items()):
+        if (message.topic, message.dedup_key) in taken:
+            del rows[row_id]
+        elif message.dedup_key is not None and message.id is None:
+            taken.add((message.topic, message.dedup_key))
     # A message is also a duplicate if a subscriber still has a copy of it.
     if own := [[row_id] for row_id, message in rows.items() if message.id]:
         for copy in (yield from link.ask("existing_copies", own)):
@@ -304,3 +311,16 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
     written = yield from link.ask("written", [[row_id, token] for row_id in rows])
     yield from link.ask("untoken", [[row_id, token] for row_id in written])
     return written
+
+
+def _taken_keys(link: _Link, messages: Iterable[Prepared]) -> _Steps[set[tuple[str, str]]]:
+    """Looks dedup keys up without a lock, and locks their rows by id. An INSERT that ran into a key would block other publishers."""
+    keys = [[message.topic, message.dedup_key, ""] for message in messages if message.dedup_key is not None]
+    if not keys:
+        return set()
+    # If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
+    yield "SAVEPOINT outbox_dedup_keys", ()
+    seen = yield from link.ask("seen_by_key", keys)
+    yield "ROLLBACK TO SAVEPOINT outbox_dedup_keys", ()
+    locked = (yield from link.ask("lock_seen", seen)) if seen else []
+    return {(topic, key) for _, topic, key, _ in map(json.loads, locked) if key is not None}

@@ -37,6 +37,7 @@ export interface Published {
 /** A valid message with its options, for `publishAll`. Get one from a topic's `prepare`. */
 export interface Prepared {
     readonly id: string | undefined;
+    readonly topic: string;
     readonly dedupKey: string | undefined;
     readonly bytes: number;
     /** The INSERT's values. Times are in the database's unit, of which a millisecond has `ticks`. */
@@ -151,6 +152,7 @@ function prepare(contract: TopicContract, message: Json, options: PublishOptions
     const headers = headersOf(options);
     return {
         id,
+        topic: contract.topic,
         dedupKey,
         bytes: size + Buffer.byteLength([headers, key, dedupKey].join("")),
         row: (rowId, token, ticks) => [
@@ -276,6 +278,13 @@ export async function publishAll(tx: OutboxTransaction, messages: Iterable<Prepa
 async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>): Promise<string[]> {
     const token = randomBytes(16).toString("hex");
     const rows = new Map(Array.from(chunk, ([id, message]) => [id.replace(/-/g, ""), message]));
+    const taken = await takenKeys(driver, Array.from(rows.values()));
+    for (const [rowId, { id, topic, dedupKey }] of rows) {
+        if (dedupKey === undefined) continue;
+        const key = JSON.stringify([topic, dedupKey]);
+        if (taken.has(key)) rows.delete(rowId);
+        else if (id === undefined) taken.add(key);
+    }
     const own = Array.from(rows)
         .filter(([, message]) => message.id !== undefined)
         .map(([id]) => [id]);
@@ -297,6 +306,18 @@ async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>)
         written.map((id) => [id, token]),
     );
     return written.map((id) => canonicalUuid(id) ?? id);
+}
+
+/** Looks dedup keys up without a lock, and locks their rows by id. An INSERT that ran into a key would block other publishers. */
+async function takenKeys(driver: OutboxDriver, messages: Prepared[]): Promise<Set<string>> {
+    const keys = messages.filter(({ dedupKey }) => dedupKey !== undefined).map(({ topic, dedupKey }) => [topic, dedupKey, ""]);
+    if (keys.length === 0) return new Set();
+    // If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
+    await driver.run("SAVEPOINT outbox_dedup_keys", []);
+    const seen = await ask(driver, "seen_by_key", keys);
+    await driver.run("ROLLBACK TO SAVEPOINT outbox_dedup_keys", []);
+    const locked = seen.length ? await ask(driver, "lock_seen", seen) : [];
+    return new Set(locked.map((row) => JSON.stringify((JSON.parse(row) as unknown[]).slice(1, 3))));
 }
 
 export { LONGEST_KEY };

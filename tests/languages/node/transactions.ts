@@ -53,6 +53,24 @@ async function expectRefused(tx: OutboxTransaction): Promise<void> {
     await expectStored([]);
 }
 
+if (url.startsWith("mysql")) {
+    const other = await connect();
+    await other.execute("SET innodb_lock_wait_timeout = 1");
+    for (const duplicate of [false, true]) {
+        await execute("BEGIN");
+        const keyed = ledgerPosted.prepare(message(KEPT), { dedupKey: "é🦀" });
+        assert.deepEqual(
+            (await publishAll(tx, [keyed, keyed])).map((result) => result.duplicate),
+            [duplicate, true],
+        );
+        await other.execute("BEGIN");
+        await ledgerPosted.publish(other.tx, message("does not wait"));
+        await other.execute("ROLLBACK");
+        await execute("COMMIT");
+    }
+    await execute("DELETE FROM outbox");
+}
+
 await expectRefused(tx);
 for (const end of ["ROLLBACK", "COMMIT"]) {
     await execute("BEGIN");

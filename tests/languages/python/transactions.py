@@ -110,6 +110,20 @@ def with_statements() -> None:
         expect_stored(*stored)
 
 
+def with_a_duplicate_on_mysql() -> None:
+    other, execute_other = connect()
+    execute_other("SET innodb_lock_wait_timeout = 1")
+    for duplicate in False, True:
+        execute("BEGIN")
+        twice = [ledger_posted.prepare(message(KEPT), dedup_key="é🦀") for _ in range(2)]
+        assert [result.duplicate for result in publish_all(plain, twice)] == [duplicate, True]
+        execute_other("BEGIN")
+        ledger_posted.publish(other, message("does not wait"))
+        execute_other("ROLLBACK")
+        execute("COMMIT")
+    execute("DELETE FROM outbox")
+
+
 def with_sqlalchemy() -> None:
     from sqlalchemy import create_engine, event, orm
 
@@ -140,7 +154,7 @@ def with_sqlalchemy() -> None:
 
 def with_django() -> None:
     from django.conf import settings
-    from django.db import connection, transaction
+    from django.db import IntegrityError, connection, transaction
 
     if PARTS.scheme == "mysql":
         import pymysql
@@ -152,6 +166,12 @@ def with_django() -> None:
     settings.configure(DEBUG=True, DATABASES={"default": {"ENGINE": f"django.db.backends.{backend}", "NAME": name, **server}})
     expect_refused(connection)
     expect_atomic(connection, transaction.atomic, transaction.atomic)
+    if PARTS.scheme == "sqlite":
+        execute("CREATE TABLE orders (id UNIQUE ON CONFLICT ROLLBACK)")
+        with transaction.atomic():
+            with suppress(IntegrityError):
+                connection.cursor().execute("INSERT INTO orders VALUES (1), (1)")
+            expect_refused(connection)
 
 
 def with_psycopg() -> None:
@@ -203,6 +223,8 @@ async def with_async_drivers() -> None:
     await engine.dispose()
 
 
+if PARTS.scheme == "mysql":
+    with_a_duplicate_on_mysql()
 with_statements()
 with_sqlalchemy()
 with_django()
