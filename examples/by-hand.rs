@@ -79,7 +79,8 @@ async fn main() -> anyhow::Result<()> {
     let options = SqliteConnectOptions::new()
         .filename(folder.path().join("mails.db"))
         .create_if_missing(true)
-        .journal_mode(SqliteJournalMode::Wal);
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(Duration::from_secs(5));
     let pool = SqlitePool::connect_with(options).await?;
 
     println!("Mails to send: {}", RECIPIENTS.join(", "));

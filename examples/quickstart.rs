@@ -79,7 +79,8 @@ async fn main() -> anyhow::Result<()> {
     let options = SqliteConnectOptions::new()
         .filename(folder.path().join("shop.db"))
         .create_if_missing(true)
-        .journal_mode(SqliteJournalMode::Wal);
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(Duration::from_secs(5));
     let pool = SqlitePool::connect_with(options).await?;
     sqlx::query("CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT NOT NULL, quantity INTEGER NOT NULL)")
         .execute(&pool)

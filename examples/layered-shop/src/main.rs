@@ -58,7 +58,8 @@ async fn main() -> anyhow::Result<()> {
     let file = SqliteConnectOptions::new().filename(folder.path().join("shop.db"));
     let pool = SqlitePool::connect_with(
         file.create_if_missing(true)
-            .journal_mode(SqliteJournalMode::Wal),
+            .journal_mode(SqliteJournalMode::Wal)
+            .busy_timeout(std::time::Duration::from_secs(5)),
     )
     .await?;
     outbox::migrate(&pool).await?;

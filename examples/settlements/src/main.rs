@@ -11,7 +11,10 @@
 use anyhow::{Context as _, Result};
 use outbox::{FromRef, Relay};
 use outbox_sns::Sns;
-use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
+use sqlx::{
+    SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 #[outbox::message(topic = "payments.settled")]
@@ -37,7 +40,9 @@ async fn main() -> Result<()> {
     };
     let options = SqliteConnectOptions::new()
         .filename(file)
-        .create_if_missing(true);
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(std::time::Duration::from_secs(5));
     let pool = SqlitePool::connect_with(options).await?;
     outbox::migrate(&pool).await?;
     sqlx::query("CREATE TABLE IF NOT EXISTS payments (id INTEGER PRIMARY KEY, account, cents)")

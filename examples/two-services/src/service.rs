@@ -48,7 +48,8 @@ impl Service {
         let options = SqliteConnectOptions::new()
             .filename(folder.join(format!("{}.db", self.name)))
             .create_if_missing(true)
-            .journal_mode(SqliteJournalMode::Wal);
+            .journal_mode(SqliteJournalMode::Wal)
+            .busy_timeout(Duration::from_secs(5));
         let pool = SqlitePool::connect_with(options).await?;
         sqlx::query(self.tables).execute(&pool).await?;
         outbox::migrate(&pool).await?;

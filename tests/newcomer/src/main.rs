@@ -1,7 +1,10 @@
 use std::time::Duration;
 
 use outbox::{Delivery, Relay, State};
-use sqlx::SqlitePool;
+use sqlx::{
+    SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
 
 /// The message. It is validated when you publish it, and again before the handler runs.
 #[outbox::message(topic = "payments.settled")]
@@ -39,7 +42,12 @@ static ROUTER: outbox::Router<App> = outbox::router![send_receipt; requires Paym
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let pool = SqlitePool::connect("sqlite://bank.db?mode=rwc").await?;
+    let file = SqliteConnectOptions::new()
+        .filename("bank.db")
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(Duration::from_secs(5));
+    let pool = SqlitePool::connect_with(file).await?;
     sqlx::query(
         "CREATE TABLE IF NOT EXISTS accounts (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL)",
     )

@@ -14,7 +14,10 @@ use anyhow::{Context as _, Result};
 use aws_sdk_sqs::types::Message;
 use outbox::{Outbox, inbox::Inbox};
 use serde::Deserialize;
-use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
+use sqlx::{
+    SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
 
 static LEDGER: Inbox = Inbox::new("ledger");
 
@@ -33,7 +36,9 @@ async fn main() -> Result<()> {
     };
     let options = SqliteConnectOptions::new()
         .filename(file)
-        .create_if_missing(true);
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(std::time::Duration::from_secs(5));
     let pool = SqlitePool::connect_with(options).await?;
     Outbox::default().migrate_inbox(&pool).await?;
     sqlx::query("CREATE TABLE IF NOT EXISTS bookings (id INTEGER PRIMARY KEY, account, cents)")

@@ -1,5 +1,10 @@
+use std::time::Duration;
+
 use outbox::{Delivery, Relay};
-use sqlx::SqlitePool;
+use sqlx::{
+    SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
 
 #[outbox::message(topic = "orders.placed", validate = has_id)]
 struct OrderPlaced {
@@ -19,7 +24,12 @@ static ROUTER: outbox::Router = outbox::router![confirm; requires OrderPlaced];
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let pool = SqlitePool::connect("sqlite://shop.db?mode=rwc").await?;
+    let file = SqliteConnectOptions::new()
+        .filename("shop.db")
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(Duration::from_secs(5));
+    let pool = SqlitePool::connect_with(file).await?;
     outbox::migrate(&pool).await?;
 
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
