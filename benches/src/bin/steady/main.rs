@@ -1,39 +1,42 @@
-//! What a message costs at a steady rate on MariaDB and SQLite, compared with a minimal table and a loop that polls it.
+//! What a small service costs on MariaDB and SQLite, compared with a hand-written loop that has the same delay, and with a release.
 //!
-//! ```text
-//! cargo run --release -p outbox-benches --bin steady [-- ROUNDS [DATABASE...]]
-//! ```
-//!
-//! `SPEED_LOADS` and `SPEED_SECONDS` have the same meaning as for `benches/speed rates`.
+//! `benches/steady` builds the two `replica` programs, and runs this one.
 
-mod candidate;
+mod service;
 
-use std::{collections::BTreeMap, error::Error, fs, time::Duration};
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
+use futures_util::future::try_join_all;
 use outbox_benches::{
-    Latencies,
-    load::{self, Arrivals, Load},
-    processors::precise_cpu_time,
+    load::{Arrivals, Load},
     table::{Figures, number, print},
 };
-use outbox_tests::{Db, Server};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use self::candidate::{CANDIDATES, Candidate, Running};
+use self::service::Service;
 
 type Failure = Box<dyn Error>;
 
-/// A server that keeps what it commits.
-const DURABLE: [&str; 4] = [
-    "innodb-flush-log-at-trx-commit=1",
-    "innodb-doublewrite=1",
-    "innodb-buffer-pool-size=1G",
-    "innodb-log-file-size=1G",
+/// The argument of each candidate, and whether it runs the released library. The first two are the baselines.
+const CANDIDATES: [(&str, bool); 6] = [
+    ("orders-only", false),
+    ("by-hand", false),
+    ("plain", false),
+    ("plain", true),
+    ("ordered", false),
+    ("ordered", true),
 ];
 
-/// Long enough for a relay to open its connections and to take its lanes.
-const WARM_UP: Duration = Duration::from_millis(500);
+/// Messages a second, and for how many seconds.
+const LOADS: [(u32, u64); 3] = [(100, 2), (0, 4), (10, 6)];
 
-/// The figures of one candidate at one load. Time and statements are for one message, and include its business transaction.
+/// Up to this rate, all candidates run at the same time. The processors are then mostly idle.
+const LIGHT: u32 = 10;
+
+/// Long enough for relays to share their lanes, and to notice that they are idle.
+const QUIET: Duration = Duration::from_secs(4);
+
+/// The figures of one candidate at one load. Time and statements are for one message, or for one idle second.
 #[derive(Default)]
 struct Costs {
     micros: Figures,
@@ -44,44 +47,53 @@ struct Costs {
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let mut arguments = std::env::args().skip(1);
-    let rounds: usize = arguments.next().map_or(Ok(7), |rounds| rounds.parse())?;
-    let mut databases: Vec<_> = arguments.collect();
-    if databases.is_empty() {
-        databases = ["mariadb", "sqlite"].map(str::to_owned).into();
-    }
-    let (loads, window) = (Load::selected()?, load::window()?);
-    for database in databases {
-        let server = match database.as_str() {
-            "mariadb" => Some(Server::mariadb(&DURABLE)),
-            "sqlite" => None,
-            other => return Err(format!("`{other}` is neither mariadb nor sqlite").into()),
-        };
-        let mut costs = BTreeMap::new();
-        for round in 0..rounds {
-            for turn in 0..CANDIDATES.len() {
-                let candidate = CANDIDATES[(round + turn) % CANDIDATES.len()];
-                let db = match &server {
-                    Some(server) => Db::on(server).await,
-                    None => Db::sqlite().await,
-                };
-                let mut running = Running::start(&db, candidate).await?;
-                let warm_up = Load {
-                    arrivals: Arrivals::Random,
-                    rate: 200,
-                };
-                running.deliver(&warm_up.schedule(WARM_UP, 0)).await?;
-                for load in &loads {
-                    let costs: &mut Costs = costs.entry((*load, candidate)).or_default();
-                    let schedule = load.schedule(window, round);
-                    costs.measure(&db, &mut running, &schedule, round).await?;
-                }
-                running.stop().await?;
-                db.remove().await;
-            }
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let [current, released, rounds, databases @ ..] = &arguments[..] else {
+        return Err("usage: steady REPLICA RELEASED_REPLICA ROUNDS DATABASE...".into());
+    };
+    for (database, replicas) in databases.iter().flat_map(|it| [(it, 1), (it, 3)]) {
+        let mut services = Vec::new();
+        for (candidate, is_released) in CANDIDATES {
+            let program = if is_released { released } else { current };
+            let mut service = Service::start(database, program, candidate, replicas).await?;
+            service.deliver(&[0; 30]).await?;
+            services.push((service, BTreeMap::<u32, Costs>::new()));
         }
-        for load in &loads {
-            table(&database, *load, &costs);
+        for (rate, seconds) in LOADS {
+            sleep(QUIET).await;
+            for round in 0..rounds.parse()? {
+                let turns = services
+                    .iter_mut()
+                    .enumerate()
+                    .map(|(n, (service, costs))| {
+                        // Candidates that run at the same time must not publish at the same moments.
+                        let seed = if rate <= LIGHT {
+                            round * CANDIDATES.len() + n
+                        } else {
+                            round
+                        };
+                        let load = Load {
+                            arrivals: Arrivals::Random,
+                            rate,
+                        };
+                        let window = Duration::from_secs(seconds);
+                        let costs = costs.entry(rate).or_default();
+                        costs.measure(service, load.schedule(window, seed), window, round)
+                    });
+                if rate <= LIGHT {
+                    try_join_all(turns).await?;
+                } else {
+                    for turn in turns {
+                        turn.await?;
+                    }
+                }
+            }
+            let title = format!("{database}, {replicas} replicas, {rate} messages a second");
+            table(
+                &title,
+                rate,
+                &Vec::from_iter(services.iter().map(|it| &it.1[&rate])),
+            );
         }
     }
     Ok(())
@@ -90,19 +102,23 @@ async fn main() -> Result<(), Failure> {
 impl Costs {
     async fn measure(
         &mut self,
-        db: &Db,
-        running: &mut Running,
-        schedule: &[u64],
+        service: &mut Service,
+        schedule: Vec<u64>,
+        window: Duration,
         round: usize,
     ) -> Result<(), Failure> {
-        let (cpu_before, statements_before) = counters(db).await?;
-        let delays: Latencies = running.deliver(schedule).await?;
-        let (cpu, statements) = counters(db).await?;
-        let messages = schedule.len() as f64;
+        let (began, (cpu_before, statements_before)) = (Instant::now(), service.counters().await?);
+        let delays = service.deliver(&schedule).await?;
+        sleep_until(began + window).await;
+        let (cpu, statements) = service.counters().await?;
+        let units = match schedule.len() {
+            0 => window.as_secs_f64(),
+            messages => messages as f64,
+        };
         let cpu = cpu.saturating_sub(cpu_before).as_secs_f64();
-        self.micros.insert(round, cpu * 1e6 / messages);
+        self.micros.insert(round, cpu * 1e6 / units);
         self.statements
-            .insert(round, (statements - statements_before) / messages);
+            .insert(round, (statements - statements_before) / units);
         let millis = |percent| delays.percentile(percent).as_secs_f64() * 1e3;
         self.median_ms.insert(round, millis(50.0));
         self.p99_ms.insert(round, millis(99.0));
@@ -110,55 +126,27 @@ impl Costs {
     }
 }
 
-/// The CPU time and the statements of the server so far. SQLite runs in this process, and does not count its statements.
-async fn counters(db: &Db) -> Result<(Duration, f64), Failure> {
-    let Db::Mysql(db) = db else {
-        return Ok((precise_cpu_time("self"), f64::NAN));
-    };
-    let (pid_file, statements): (String, String) = sqlx::query_as(
-        "SELECT CAST(@@pid_file AS CHAR), CAST(variable_value AS CHAR) \
-         FROM information_schema.global_status WHERE variable_name = 'QUESTIONS'",
-    )
-    .fetch_one(&db.pool)
-    .await?;
-    let pid = fs::read_to_string(pid_file)?;
-    Ok((precise_cpu_time(pid.trim()), statements.parse()?))
-}
-
-fn table(database: &str, load: Load, costs: &BTreeMap<(Load, Candidate), Costs>) {
-    let of = |candidate| &costs[&(load, candidate)];
-    let business = of(Candidate::OrdersOnly);
-    let micros = |candidate| of(candidate).micros.less(&business.micros);
-    let rows = CANDIDATES[1..].iter().map(|&candidate| {
-        let costs = of(candidate);
-        // The publisher's INSERT is left out.
-        let statements = costs.statements.less(&business.statements).median() - 1.0;
-        vec![
-            candidate.name().to_owned(),
-            micros(candidate).spread(0),
-            micros(candidate)
-                .over(&micros(Candidate::Minimal))
-                .spread(2),
-            micros(candidate)
-                .over(&micros(Candidate::Default))
-                .spread(2),
-            number(statements, 2),
-            number(costs.median_ms.median(), 1),
-            number(costs.p99_ms.median(), 1),
-        ]
-    });
-    let (rate, arrivals) = (number(load.rate.into(), 0), load.arrivals);
-    print(
-        &format!("{database}: {rate} messages a second, {arrivals} arrivals"),
-        &[
-            "",
-            "µs",
-            "× minimal-polling",
-            "× outbox-default",
-            "statements",
-            "delay p50, ms",
-            "p99",
-        ],
-        &rows.collect::<Vec<_>>(),
-    );
+fn table(title: &str, rate: u32, costs: &[&Costs]) {
+    let (business, by_hand) = (costs[0], costs[1]);
+    let micros = |costs: &Costs| costs.micros.less(&business.micros);
+    let rows = CANDIDATES
+        .iter()
+        .zip(costs)
+        .skip(1)
+        .map(|((name, is_released), costs)| {
+            let publish = if rate == 0 { 0.0 } else { 1.0 };
+            vec![
+                format!("{name}{}", if *is_released { ", released" } else { "" }),
+                micros(costs).spread(0),
+                micros(costs).over(&micros(by_hand)).spread(2),
+                number(
+                    costs.statements.less(&business.statements).median() - publish,
+                    1,
+                ),
+                number(costs.median_ms.median(), 1),
+                number(costs.p99_ms.median(), 1),
+            ]
+        });
+    let columns = ["", "µs", "× by hand", "statements", "delay p50, ms", "p99"];
+    print(title, &columns, &Vec::from_iter(rows));
 }
