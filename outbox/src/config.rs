@@ -203,9 +203,9 @@ impl OutboxBuilder {
     /// * On Postgres, a publishing transaction uses an advisory lock to check whether a relay with a
     ///   [listener](crate::RelayBuilder::listener) is waiting, and notifies the relay if so. This affects two-phase commit: a
     ///   transaction that has sent a notification can't be prepared, and a prepared transaction keeps the lock.
-    /// * On MySQL and MariaDB, an idle relay polls a few times during the second after each publish, because it learns of the publish
-    ///   but not of the commit. This works only if the publisher uses a clone of the same [`Outbox`] in the same process.
-    /// * On SQLite, a relay checks every 20 ms whether the file has changed.
+    /// * On MySQL, MariaDB and SQLite, a relay polls for each published message until it has claimed it, for up to a second. This works
+    ///   only if the publisher uses a clone of the same [`Outbox`] in the same process.
+    /// * On SQLite, a relay also checks whether the file has changed: every 250 ms, or every 20 ms while another process is publishing.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().wake(false).build()?; // transactions can be prepared

@@ -1,7 +1,10 @@
-//! The payload with which a publisher tells relays where its rows are, so that they can claim without a probe.
+//! How a publisher tells relays where its rows are, so that they can claim without a probe.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
+use uuid::Uuid;
+
+use super::{Due, Envelope, Published};
 use crate::row::{fnv::hash_32, route::Variant};
 
 /// Says that due rows were published to a route, or were copied from it for the topic's subscribers.
@@ -16,6 +19,31 @@ pub(crate) struct Announcement {
     /// The column `lane`, which is 0 outside lanes, or [`Self::ANY_LANE`]. The variant is ignored in lanes.
     pub(crate) lane: i16,
     pub(crate) is_copy: bool,
+}
+
+/// Tells the relays in this process of a write that may not be committed yet. The default stands for a change to any message.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Written {
+    /// A relay that claims this message knows that the transaction has committed.
+    pub(crate) message: Option<Uuid>,
+    pub(crate) announcement: Option<Announcement>,
+}
+
+impl Written {
+    /// Describes the first new row of each route.
+    pub(super) fn all(rows: &[Envelope], results: &[Published]) -> Vec<Self> {
+        let mut all = Vec::<Self>::new();
+        for (row, result) in rows.iter().zip(results) {
+            let announcement = Announcement::of(row);
+            if !result.is_duplicate() && all.iter().all(|it| it.announcement != announcement) {
+                all.push(Self {
+                    message: Some(row.id),
+                    announcement,
+                });
+            }
+        }
+        all
+    }
 }
 
 impl Announcement {
@@ -35,22 +63,21 @@ impl Announcement {
         hash_32(topic)
     }
 
+    /// Returns `None` unless the row is due at once.
+    fn of(row: &Envelope) -> Option<Self> {
+        (row.due == Due::In(Duration::ZERO)).then(|| Self {
+            topic: Self::topic(row.topic),
+            variant: row.variant,
+            lane: row.lane,
+            is_copy: false,
+        })
+    }
+
     /// Returns the payload for these rows. It is empty, which makes relays probe, unless all rows are due and have the same route.
-    pub(super) fn payload(rows: &[&super::Envelope]) -> String {
-        let is_like = |first: &super::Envelope, row: &super::Envelope| {
-            (row.topic, row.variant, row.lane) == (first.topic, first.variant, first.lane)
-                && row.due == super::Due::In(std::time::Duration::ZERO)
-        };
-        match rows.first() {
-            Some(first) if rows.iter().all(|row| is_like(first, row)) => {
-                let announcement = Self {
-                    topic: Self::topic(first.topic),
-                    variant: first.variant,
-                    lane: first.lane,
-                    is_copy: false,
-                };
-                announcement.to_string()
-            }
+    pub(super) fn payload(rows: &[&Envelope]) -> String {
+        let mut announcements = rows.iter().map(|row| Self::of(row));
+        match announcements.next().flatten() {
+            Some(first) if announcements.all(|it| it == Some(first)) => first.to_string(),
             _ => String::new(),
         }
     }

@@ -34,7 +34,7 @@ pub(crate) trait Claims {
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error>;
 
     /// Runs these claims in one statement, as if each were unprobed, and returns the rows of each. They differ only in their routes,
-    /// limits and watermarks. Only stores with [unprobed claims](super::Store::has_unprobed_claims) implement this.
+    /// limits and watermarks. Only stores with [merged claims](super::Store::has_merged_claims) implement this.
     async fn claim_together(
         &mut self,
         _claims: &[Claim],

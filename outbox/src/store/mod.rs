@@ -70,7 +70,7 @@ mod wake;
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use tokio::sync::watch;
+use tokio::sync::broadcast;
 
 #[cfg(feature = "schedule")]
 pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
@@ -111,7 +111,7 @@ pub(crate) use self::{
         waiting::{WaitingChange, WaitingPosition},
     },
     amend::{Amended, Amendment, Target, amend},
-    announcement::Announcement,
+    announcement::{Announcement, Written},
     by_text::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings, verify_on_sqlite,
@@ -272,6 +272,11 @@ pub(crate) trait Store: Send + Sync {
         false
     }
 
+    /// Whether one claim can serve several routes or ordered topics. Such a claim is always unprobed.
+    fn has_merged_claims(&self) -> bool {
+        false
+    }
+
     /// The number of lanes from which one claim takes rows. The default is all lanes, because rows that were published consecutively
     /// are stored next to each other, regardless of their lanes.
     fn lanes_at_once(&self) -> usize {
@@ -280,7 +285,7 @@ pub(crate) trait Store: Send + Sync {
 
     /// A channel that signals each publish to this outbox in this process, before the commit. Only databases without notifications
     /// provide it.
-    fn published(&self) -> Option<watch::Receiver<()>> {
+    fn published(&self) -> Option<broadcast::Receiver<Written>> {
         None
     }
 }

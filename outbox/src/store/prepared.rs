@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::watch;
+use tokio::sync::broadcast;
 
-use super::{Table, by_text};
+use super::{Table, Written, by_text};
 use crate::seal::Sealer;
 
 /// The settings of an outbox. [`OutboxBuilder`](crate::OutboxBuilder) documents each of them.
@@ -87,6 +87,9 @@ impl Default for Settings {
 #[derive(Debug, Clone)]
 pub(crate) struct Prepared(Arc<Inner>);
 
+/// A relay that misses more writes than this looks at all of its topics.
+const UNREAD_WRITES: usize = 32;
+
 #[derive(Debug)]
 struct Inner {
     settings: Settings,
@@ -98,7 +101,7 @@ struct Inner {
     #[cfg(feature = "sqlite")]
     sqlite: super::sqlite::Statements,
     /// Signals each publish in this process, for databases without notifications.
-    published: watch::Sender<()>,
+    published: broadcast::Sender<Written>,
 }
 
 impl Prepared {
@@ -111,7 +114,7 @@ impl Prepared {
             #[cfg(feature = "sqlite")]
             sqlite: super::sqlite::Statements::new(&settings),
             by_text: by_text::Statements::new(&settings),
-            published: watch::Sender::new(()),
+            published: broadcast::Sender::new(UNREAD_WRITES),
             settings,
         }))
     }
@@ -139,7 +142,14 @@ impl Prepared {
         &self.0.by_text
     }
 
-    pub(super) fn published(&self) -> &watch::Sender<()> {
-        &self.0.published
+    /// Subscribes to the writes of this process, unless the application has turned `wake` off.
+    #[cfg(any(feature = "mysql", feature = "sqlite"))]
+    pub(super) fn published(&self) -> Option<broadcast::Receiver<Written>> {
+        self.settings().wake.then(|| self.0.published.subscribe())
+    }
+
+    pub(super) fn tell_relays(&self, written: Written) {
+        // This fails only if no relay in this process has subscribed.
+        let _ = self.0.published.send(written);
     }
 }

@@ -164,7 +164,7 @@ pub(crate) async fn insert(
     on: On<'_>,
     envelopes: &[Envelope],
 ) -> Result<Vec<Published>, Error> {
-    match on {
+    let published = match on {
         #[cfg(feature = "mysql")]
         On::Mysql(connection) => super::mysql::insert(outbox, connection, envelopes).await,
         #[cfg(feature = "postgres")]
@@ -172,7 +172,11 @@ pub(crate) async fn insert(
         #[cfg(feature = "sqlite")]
         On::Sqlite(connection) => super::sqlite::insert(outbox, connection, envelopes).await,
         On::Driver(foreign) => super::by_text::insert(outbox, foreign, envelopes).await,
+    }?;
+    for written in super::Written::all(envelopes, &published) {
+        outbox.tell_relays(written);
     }
+    Ok(published)
 }
 
 /// The database-specific part of publishing.

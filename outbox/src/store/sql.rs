@@ -92,6 +92,14 @@ pub(super) fn expand(sql: &str, dialect: Dialect) -> String {
     }
 }
 
+/// Expands a statement for SQLite, and hides the values of its parameters from the planner.
+///
+/// SQLite compiles a statement again for each execution if its plan depends on a parameter, as with `LIMIT ?` or a partial index. The unary
+/// plus prevents that, and changes no value. The statements contain no other question marks.
+pub(super) fn expand_for_sqlite(sql: &str) -> String {
+    expand(sql, Dialect::Sqlite).replace('?', "+?")
+}
+
 fn expand_with(sql: &str, fragments: &Fragments) -> String {
     let (mut expanded, mut rest) = (String::with_capacity(sql.len()), sql);
     while let Some((before, after)) = rest.split_once("{{") {

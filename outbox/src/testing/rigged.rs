@@ -200,6 +200,10 @@ impl Store for Arc<Rigged> {
     fn watch_interval(&self) -> Option<Duration> {
         self.store.watch_interval()
     }
+
+    fn published(&self) -> Option<tokio::sync::broadcast::Receiver<crate::store::Written>> {
+        self.store.published()
+    }
 }
 
 #[async_trait]

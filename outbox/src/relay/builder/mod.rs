@@ -200,7 +200,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 
     /// Sets the time between the polls of an idle relay, from 1 ms to 30 days. Default: 1 s.
     ///
-    /// On SQLite, the relay also detects commits within 20 ms, regardless of this setting. For MySQL and MariaDB, see
+    /// Most messages need not wait that long. On Postgres, add a [`listener`](Self::listener). For the other databases, see
     /// [`OutboxBuilder::wake`](crate::OutboxBuilder::wake).
     ///
     /// ```no_run

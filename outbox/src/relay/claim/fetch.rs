@@ -33,6 +33,7 @@ impl Claimer<'_> {
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         self.has_seen_all = self.watermarks.are_reset() && self.run.in_flight.is_empty();
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
+        let keeps_next = self.keeps_next();
         self.round_begins();
         self.unprobed.is_current = false;
         self.unprobed.require_probe();
@@ -110,10 +111,15 @@ impl Claimer<'_> {
             .into_iter()
             .flatten()
             .min();
-        self.unprobed.next = next.and_then(|next| began.checked_add(next));
+        let hidden = self
+            .unprobed
+            .next
+            .filter(|_| keeps_next && !self.round.is_over());
+        let found = next.and_then(|next| began.checked_add(next));
+        self.unprobed.next = found.into_iter().chain(hidden).min();
         self.unprobed.last_probe = if self.round.has_expired() {
             LastProbe::Outdated
-        } else if self.round.is_over() {
+        } else if self.round.is_over() || keeps_next {
             LastProbe::Complete
         } else {
             LastProbe::Partial
@@ -337,6 +343,7 @@ impl Run {
             self.budgets[route].claimed(rows.iter().map(Claimed::bytes), claim.bytes);
             self.setup.served[route].limiter.demand.end_wait();
             add(&self.counters.claimed, claimed);
+            self.wake.claimed(&rows);
             dispatch::spawn(self, route, handlings, rows, filling, claim.token, sent);
         }
         claimed

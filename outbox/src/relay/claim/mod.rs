@@ -31,7 +31,10 @@ use super::{
         round_robin::{Found, Round},
     },
     status::health::Operation,
-    wake::poll::{freed, idle},
+    wake::{
+        poll::{freed, idle},
+        watch::Watch,
+    },
 };
 use crate::{
     Error,
@@ -53,6 +56,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
     let mut claimer = Claimer {
         run,
         connection: run.connection(config.store_timeout).reporting_moves(),
+        watch: Watch::new(run),
         has_large_backlog: false,
         apart_until: Instant::now(),
         round: Round::new(run.setup.one_of_many.is_some()),
@@ -95,6 +99,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
 struct Claimer<'a> {
     run: &'a Arc<Run>,
     connection: Connection,
+    watch: Watch,
     /// The previous claim was large, and left rows behind.
     has_large_backlog: bool,
     /// After a claim from several routes has failed, each route gets its own claims until this time.
@@ -275,7 +280,10 @@ impl Claimer<'_> {
             permit.is_exclusive,
         );
         let claimed = match found {
-            found if self.refused.has(found) => self.claim_one_by_one(found, &room, alone).await,
+            found if self.refused.has(found) => {
+                self.unprobed.require_probe();
+                self.claim_one_by_one(found, &room, alone).await
+            }
             Found::Due(route) => self.claim_due(route, &room).await,
             Found::Expired(route) => self.reclaim(route, &room, alone).await,
         };
@@ -325,11 +333,14 @@ impl Claimer<'_> {
             self.run.scheduler.round_ended(Claimant::Unordered);
         }
         if self.unprobed.is_current && self.round.is_over() {
-            self.unprobed_round_ends()
+            self.unprobed.is_current = false;
+            self.rest_or_probe()
         } else if self.round.is_empty_round() {
             // A probe may find rows that no claim can get, because another transaction has locked them. That must not become a busy
             // loop.
             Step::Idle(self.round.back_off_ends())
+        } else if self.round.is_over() {
+            self.rest_or_probe()
         } else {
             Step::Again
         }
@@ -345,7 +356,14 @@ impl Claimer<'_> {
             false => run.activity.idle(Task::Claiming),
             true => run.activity.busy(Task::Claiming),
         }
-        let woken = idle(run, &mut self.connection, &self.held_back, until).await;
+        let woken = idle(
+            run,
+            &mut self.watch,
+            &mut self.connection,
+            &self.held_back,
+            until,
+        )
+        .await;
         run.activity.busy(Task::Claiming);
         if let Some(reasons) = woken {
             self.woken(reasons);

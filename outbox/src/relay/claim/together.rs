@@ -79,7 +79,7 @@ impl Claimer<'_> {
         let (setup, mut routes) = (&self.run.setup, Vec::<usize>::new());
         let may_share = self.round.left() > 1
             && self.run.mode == Mode::Serve
-            && setup.store.has_unprobed_claims()
+            && setup.store.has_merged_claims()
             && self.max_rows == CLAIM_BATCH
             && self.apart_until <= Instant::now();
         if !may_share {

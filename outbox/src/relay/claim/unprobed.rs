@@ -1,6 +1,6 @@
 //! Rounds that begin without a probe, because the relay knows which routes have rows.
 //!
-//! On Postgres, the claim of such a round checks pauses, outages, subscribers and lanes itself, and returns nothing if one of them
+//! On Postgres and MySQL, the claim of such a round checks pauses, outages, subscribers and lanes itself, and returns nothing if one of them
 //! applies. A probe follows an unexpectedly empty claim, and finds the reason. Probes also continue at the poll interval, because only they
 //! find expired leases and delayed rows.
 
@@ -37,7 +37,7 @@ pub(super) struct Unprobed {
 /// How far the task can rely on its last probe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum LastProbe {
-    /// No row was due, so `next` covers all routes.
+    /// `next` covers all routes. Either no row was due, or the result of such a probe [still holds](Claimer::keeps_next).
     Complete,
     /// A probe reports only the first row of each route, and one of them was due.
     #[default]
@@ -96,6 +96,16 @@ impl Claimer<'_> {
         }
     }
 
+    /// Whether the probe that begins now needs no second one after its claims. A due row hides the delayed rows of its route, so that
+    /// requires an earlier probe whose `next` is still ahead. After a timer, a retry may be hidden, or another process may be publishing.
+    pub(super) fn keeps_next(&self) -> bool {
+        let unprobed = &self.unprobed;
+        self.run.is_woken_in_process()
+            && unprobed.is_woken
+            && unprobed.last_probe == LastProbe::Complete
+            && unprobed.next.is_none_or(|next| Instant::now() < next)
+    }
+
     /// Records whether the round that begins now comes with a notification. Call it before the round's first statement.
     pub(super) fn round_begins(&mut self) {
         self.unprobed.expects_nothing = false;
@@ -130,9 +140,8 @@ impl Claimer<'_> {
         self.unprobed.is_current
     }
 
-    /// Returns the step after the last turn of a round that began without a probe.
-    pub(super) fn unprobed_round_ends(&mut self) -> Step {
-        self.unprobed.is_current = false;
+    /// Returns the step after the last turn of a round.
+    pub(super) fn rest_or_probe(&mut self) -> Step {
         if !self.held_back.is_empty() {
             self.unprobed.require_probe();
         }

@@ -23,7 +23,7 @@ use super::{
         polling::{Idled, Poller, Step},
     },
     status::health::Operation,
-    wake::poll::committed,
+    wake::watch::Watch,
 };
 use crate::{
     Error,
@@ -117,6 +117,7 @@ const MOST: u32 = 1_000;
 struct FanningOut<'r> {
     run: &'r Run,
     connection: Connection,
+    watch: Watch,
     /// Signals that a topic has gained or lost subscribers.
     changes: watch::Receiver<Vec<&'static str>>,
     /// The result of [`may_fan_out`], once it is known.
@@ -168,7 +169,7 @@ impl Poller for FanningOut<'_> {
                 () = tokio::time::sleep_until(probe_at.unwrap_or(self.probed_at)), if probe_at.is_some() => break,
                 _ = self.changes.changed() => break,
                 reasons = run.wake.fan_out.next() => reasons,
-                () = committed(run, &mut self.connection) => break,
+                () = self.watch.committed(run, &mut self.connection) => break,
             };
             if reasons.look {
                 break;
@@ -202,6 +203,7 @@ impl<'r> FanningOut<'r> {
         Self {
             run,
             connection: run.connection(config.store_timeout).reporting_moves(),
+            watch: Watch::new(run),
             changes,
             is_allowed: None,
             routes: Vec::new(),
@@ -215,7 +217,7 @@ impl<'r> FanningOut<'r> {
         }
     }
 
-    /// Fans out the announced messages, whose notification then announces the copies. Returns false if a probe has to follow.
+    /// Fans out the announced messages, and has the copies claimed. On Postgres, a notification announces them. Returns false if a probe has to follow.
     async fn all_announced(&mut self) -> Result<bool, Error> {
         let (setup, announced) = (&self.run.setup, std::mem::take(&mut self.announced));
         if announced.is_empty()
@@ -229,6 +231,9 @@ impl<'r> FanningOut<'r> {
         self.probe_at.get_or_insert(Instant::now() + UNPROBED_FOR);
         for route in announced {
             let messages = self.next_of(route, false).await?;
+            if messages > 0 && !self.run.is_notified() {
+                self.run.wake.claims.look();
+            }
             if messages == 0 || messages >= u64::from(self.limit) || !self.refused.is_empty() {
                 return Ok(false);
             }
@@ -278,6 +283,7 @@ impl<'r> FanningOut<'r> {
                 return failed.into_values().next().map_or(Ok(()), Err);
             }
             run.activity.busy(Task::FanningOut);
+            run.wake.fanned_out();
             run.wake.claims.look();
             let is_complete = may_be_complete
                 && self.limit == MOST

@@ -167,6 +167,9 @@ impl LaneHolder<'_> {
             Err(_) => (holding.fan_out_limit / 10).max(1),
         };
         let rows = usize::try_from(fanned_out?).unwrap_or(usize::MAX);
+        if rows > 0 {
+            self.run.wake.fanned_out();
+        }
         let mut claimed = Claimed::default();
         if let Some((lane, key)) = first {
             claimed.lanes[lane] = rows;

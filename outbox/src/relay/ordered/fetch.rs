@@ -234,8 +234,18 @@ impl LaneHolder<'_> {
         // A fan-out does not cool down, because its copies would then wait twice.
         if round == Step::Again && holding.readers == Readers::One {
             self.cool_down_after(sent, is_first);
+            return Ok(self.rests_until(topic).map_or(round, Step::until));
         }
         Ok(round)
+    }
+
+    /// Returns the time of the next probe, if a claim has taken the few rows for which the task was woken. Those rows may have hidden
+    /// delayed ones from this round's probe, so the wait that they interrupted continues.
+    fn rests_until(&self, topic: usize) -> Option<Instant> {
+        let holding = &self.topics[topic];
+        let has_taken_all = holding.due.is_empty() && holding.last_turn == LastTurn::Rows;
+        self.woken_before
+            .filter(|_| has_taken_all && self.is_trickle() && self.run.is_woken_in_process())
     }
 
     pub(super) fn is_trickle(&self) -> bool {
@@ -338,6 +348,7 @@ impl LaneHolder<'_> {
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim_in_order(&claim))?;
         self.count_claim(rows.len());
+        self.run.wake.claimed(rows.iter().map(|it| &it.row));
         if !rows.is_empty() {
             // The topics that find no room after this one go first in the next round.
             self.first_topic = (topic + 1) % self.topics.len();

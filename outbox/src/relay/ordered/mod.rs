@@ -52,7 +52,7 @@ use super::{
     },
     status::health::Operation,
     support::log_limit::LogLimiter,
-    wake::poll::committed,
+    wake::watch::Watch,
 };
 use crate::{
     Error,
@@ -92,6 +92,7 @@ pub(in crate::relay) async fn run(
         hold,
         poll: config.poll_interval.min(hold / 3),
         connection: run.connection(limits).reporting_moves(),
+        watch: Watch::new(&run),
         backoffs: Backoffs::default(),
         first_topic: 0,
         first_group: 0,
@@ -112,6 +113,7 @@ pub(in crate::relay) async fn run(
         claimed_in_step: 0,
         is_notified: false,
         announced: None,
+        woken_before: None,
         waits: false,
         is_held_back: false,
         round: RoundKind::Usual,
@@ -134,6 +136,7 @@ struct LaneHolder<'r> {
     /// How often the relay checks for free lanes and for keys that have been unblocked.
     poll: Duration,
     connection: Connection,
+    watch: Watch,
     topics: Vec<Topic>,
     groups: Vec<Group>,
     /// The topics whose last turn failed.
@@ -167,8 +170,10 @@ struct LaneHolder<'r> {
     claimed_in_step: usize,
     /// A publisher sent a notification before this round.
     is_notified: bool,
-    /// The lanes from which the next step claims instead of running a full round, and the time at which a full round is due.
-    announced: Option<(VecSet<(usize, usize)>, Instant)>,
+    /// The lanes from which the next step claims instead of running a full round.
+    announced: Option<VecSet<(usize, usize)>>,
+    /// The current step interrupted an idle wait for new rows, which would have ended at this time.
+    woken_before: Option<Instant>,
     /// Some work can continue only after in-flight rows have been settled.
     waits: bool,
     /// A handler's limits currently prevent more rows from starting.
@@ -203,8 +208,8 @@ impl Poller for LaneHolder<'_> {
             }
         }
         self.room().await;
-        let step = match self.announced.take() {
-            Some((lanes, full_round_at)) if Instant::now() < full_round_at => {
+        let step = match (self.announced.take(), self.woken_before) {
+            (Some(lanes), Some(full_round_at)) if Instant::now() < full_round_at => {
                 self.claim_announced(lanes, full_round_at).await
             }
             _ => {
@@ -214,6 +219,7 @@ impl Poller for LaneHolder<'_> {
             }
         };
         self.is_notified = false;
+        self.woken_before = None;
         if self.waits || self.is_held_back {
             self.cooldown.left_behind();
         }
@@ -486,6 +492,7 @@ impl LaneHolder<'_> {
             true => run.activity.idle(Task::HoldingLanes),
             false => run.activity.busy(Task::HoldingLanes),
         }
+        let idle_until = (!waits && !self.is_held_back).then_some(until);
         tokio::select! {
             biased;
             () = run.stop.cancelled() => {}
@@ -493,15 +500,15 @@ impl LaneHolder<'_> {
             () = tokio::time::sleep_until(until) => {}
             reasons = run.wake.lanes.next() => {
                 self.is_notified = reasons.is_notified;
-                let is_enough = !(reasons.look || waits || self.is_held_back);
-                self.announced = is_enough.then_some((reasons.announced, until));
+                self.announced = (!reasons.look).then_some(reasons.announced);
+                self.woken_before = idle_until;
             }
             () = left => {}
             // The calls of other outboxes remove no row from this one's in-flight set.
             () = run.slots.next_end(), if self.is_held_back && run.setup.one_of_many.is_some() => {}
             () = run.permit_available(Claimant::Ordered) => {}
             () = run.gate.stalled.notified() => {}
-            () = committed(run, &mut self.connection) => {}
+            () = self.watch.committed(run, &mut self.connection) => self.woken_before = idle_until,
         }
         run.activity.busy(Task::HoldingLanes);
     }

@@ -169,7 +169,7 @@ impl Run {
             gate: ordered::group::gate::Gate::default(),
             counters,
             tallies: Tallies::of(&setup.served),
-            wake: Wake::default(),
+            wake: Wake::new(setup, mode),
             peers: Peers::of(setup),
             stop,
             kill: CancellationToken::new(),

@@ -12,6 +12,7 @@ mod deploys;
 mod fleet;
 mod groups;
 mod handlers;
+mod in_process;
 mod process;
 mod races;
 mod scenario;

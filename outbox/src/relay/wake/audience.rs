@@ -38,6 +38,10 @@ impl Audience {
         announced.is_none_or(|it| it.lane == 0 && self.0.contains_key(&it.topic))
     }
 
+    pub(super) fn may_read(&self, announced: Option<Announcement>) -> bool {
+        announced.is_none_or(|it| self.0.contains_key(&it.topic))
+    }
+
     /// Wakes the tasks that can use the rows. A relay that does not serve an announced topic sends no statement.
     pub(super) fn tell(&self, run: &Run, announced: Option<Announcement>) {
         let wake = &run.wake;

@@ -1,83 +1,63 @@
-//! In-process publish notifications, for databases without LISTEN/NOTIFY.
-//!
-//! The library sees a publish but not its commit, because the caller owns the transaction. After each publish, the relay
-//! therefore polls a few times at increasing intervals. If the transaction commits later than that, its message waits for the
-//! next regular poll.
+//! Wakes the relay after a publish in its own process, on databases without LISTEN/NOTIFY.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::{Arc, Mutex};
 
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until, timeout_at},
+    sync::broadcast::{Receiver, error::RecvError},
+    time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::relay::Run;
-
-/// The intervals between the extra polls that follow a publish. They add up to about a second, the default poll interval.
-const POLL_SCHEDULE: [Duration; 8] = [
-    Duration::from_millis(4),
-    Duration::from_millis(4),
-    Duration::from_millis(8),
-    Duration::from_millis(16),
-    Duration::from_millis(64),
-    Duration::from_millis(128),
-    Duration::from_millis(256),
-    Duration::from_millis(512),
-];
+use super::{
+    audience::Audience,
+    awaited::{Awaited, Poll},
+};
+use crate::{
+    relay::{Run, support::locked},
+    store::Written,
+};
 
 /// Triggers the extra polls after each publish, until `done` is cancelled.
-pub(crate) async fn run(run: Arc<Run>, published: watch::Receiver<()>, done: CancellationToken) {
-    let polling = poll_after_publishes(published, || run.wake.look());
-    let _ = done.run_until_cancelled(polling).await;
+pub(crate) async fn run(run: Arc<Run>, published: Receiver<Written>, done: CancellationToken) {
+    if let Some(awaited) = &run.wake.awaited {
+        let polling = poll_after_publishes(&run, awaited, published);
+        done.run_until_cancelled(polling).await;
+    }
 }
 
-/// Each publish restarts the schedule. However many messages are published, the polls are at least its first interval apart.
-async fn poll_after_publishes(mut published: watch::Receiver<()>, mut poll: impl FnMut()) {
-    let [shortest, ..] = POLL_SCHEDULE;
-    while published.changed().await.is_ok() {
-        let mut intervals = POLL_SCHEDULE.iter();
-        while let Some(interval) = intervals.next() {
-            let due = Instant::now() + *interval;
-            if let Ok(Ok(())) = timeout_at(due, published.changed()).await {
-                sleep_until(due.min(Instant::now() + shortest)).await;
-                published.mark_unchanged();
-                intervals = POLL_SCHEDULE.iter();
+async fn poll_after_publishes(
+    run: &Run,
+    awaited: &Mutex<Awaited>,
+    mut published: Receiver<Written>,
+) {
+    let audience = Audience::of(&run.setup);
+    loop {
+        let next = locked(awaited).next_poll();
+        tokio::select! {
+            biased;
+            () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
+                let poll = locked(awaited).poll(Instant::now());
+                poll.into_iter().for_each(|poll| wake(run, &audience, poll));
             }
-            poll();
+            written = published.recv() => match written {
+                Ok(written) if !audience.may_read(written.announcement) => {}
+                Ok(written) => locked(awaited).add(written, Instant::now()),
+                Err(RecvError::Lagged(_)) => locked(awaited).add(Written::default(), Instant::now()),
+                Err(RecvError::Closed) => return,
+            },
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the times of the polls that follow publishes at these times, all in milliseconds.
-    async fn polls_after(publishes: impl IntoIterator<Item = u64>) -> Vec<u128> {
-        let (sender, published) = watch::channel(());
-        let (start, mut polls) = (Instant::now(), Vec::new());
-        let publishing = async move {
-            for at in publishes {
-                sleep_until(start + Duration::from_millis(at)).await;
-                sender.send_replace(());
+fn wake(run: &Run, audience: &Audience, poll: Poll) {
+    match poll {
+        // Whether the file has changed is the cheapest question, and it takes no lock for which the publisher could wait.
+        _ if run.setup.store.watch_interval().is_some() => run.wake.check_file.send_replace(()),
+        Poll::Probe => run.wake.look(),
+        Poll::Claim(announcements) => {
+            for announcement in announcements {
+                audience.tell(run, Some(announcement));
             }
-            tokio::time::sleep(Duration::from_secs(5)).await;
-        };
-        let polling = poll_after_publishes(published, || polls.push(start.elapsed().as_millis()));
-        tokio::join!(publishing, polling);
-        polls
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_publish_ends_a_long_interval() {
-        let polls = polls_after([0, 500]).await;
-        assert_eq!(polls[..9], [4, 8, 16, 32, 96, 224, 480, 504, 508]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn frequent_publishes_neither_add_polls_nor_postpone_them() {
-        let polls = polls_after(0..20).await;
-        assert_eq!(polls[..5], [4, 8, 12, 16, 20]);
+        }
     }
 }

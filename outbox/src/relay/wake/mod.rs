@@ -1,11 +1,13 @@
 //! Signals to the tasks of a relay that there may be messages. Correctness relies on polling; signals only reduce latency.
 
 mod audience;
+mod awaited;
 pub(super) mod in_process;
 pub(super) mod listener;
 mod notify_gate;
 pub(super) mod poll;
 mod signal;
+pub(super) mod watch;
 
 use std::{
     sync::{
@@ -15,11 +17,12 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{sync::watch::Sender, time::Instant};
 
 pub(super) use self::signal::Reasons;
-use self::signal::Signal;
-use super::{Mode, Run, support::locked};
+use self::{awaited::Awaited, signal::Signal};
+use super::{Mode, Run, Setup, support::locked};
+use crate::store::Claimed;
 
 #[derive(Debug, Default)]
 pub(super) struct Wake {
@@ -34,13 +37,22 @@ pub(super) struct Wake {
     /// Whether another relay may have released lanes.
     lanes_left: AtomicBool,
     /// When the earliest retry that this relay scheduled is due.
-    retry: watch::Sender<Option<Instant>>,
+    retry: Sender<Option<Instant>>,
+    /// `None` unless the relay hears of the publishes in its own process.
+    awaited: Option<Mutex<Awaited>>,
+    /// Asks the tasks that watch the database's file to check it now.
+    check_file: Sender<()>,
 }
 
 impl Run {
     /// Whether the relay hears of every new message, so that a task that has taken all due rows need not look again.
     pub(super) fn is_notified(&self) -> bool {
         self.mode == Mode::Serve && self.setup.listeners.is_some()
+    }
+
+    /// Whether publishers in this process wake the relay, so that a task that was woken and has taken all due rows need not look again.
+    pub(super) fn is_woken_in_process(&self) -> bool {
+        self.wake.awaited.is_some() && self.setup.one_of_many.is_none()
     }
 
     /// Like [`Wake::look`], for a signal that all relays receive. Unordered messages are left to the relay whose turn it is.
@@ -53,6 +65,31 @@ impl Run {
 }
 
 impl Wake {
+    pub(super) fn new(setup: &Setup, mode: Mode) -> Self {
+        let hears = mode == Mode::Serve && setup.store.published().is_some();
+        let awaited = || Awaited::new(setup.store.watch_interval(), Instant::now());
+        Self {
+            awaited: hears.then(awaited).map(Mutex::new),
+            ..Self::default()
+        }
+    }
+
+    /// Ends the extra polls for these messages.
+    pub(super) fn claimed<'a>(&self, rows: impl IntoIterator<Item = &'a Claimed>) {
+        if let Some(awaited) = &self.awaited {
+            let (mut awaited, now) = (locked(awaited), Instant::now());
+            for row in rows {
+                awaited.claimed(row.message_id.unwrap_or(row.id), now);
+            }
+        }
+    }
+
+    pub(super) fn fanned_out(&self) {
+        if let Some(awaited) = &self.awaited {
+            locked(awaited).fanned_out(Instant::now());
+        }
+    }
+
     /// Signals that messages may have been published without a notification.
     pub(super) fn look(&self) {
         self.lanes.look();

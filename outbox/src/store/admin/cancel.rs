@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     collect::CollectVec as _,
-    store::{DbTime, Dialect, Entry, row::Columns as _},
+    store::{DbTime, Dialect, Entry, Written, row::Columns as _},
 };
 
 const SQL: &File = sql_file!("cancel");
@@ -69,7 +69,7 @@ impl Admin {
         }
         .await;
         let cancelled = tx.end(cancelled).await;
-        self.outbox.published().send_replace(());
+        self.outbox.tell_relays(Written::default());
         cancelled
     }
 }

@@ -18,7 +18,8 @@ use crate::{
         route::{Queue, Route},
     },
     store::{
-        DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, retry::retry, row::Columns,
+        DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, Written, retry::retry,
+        row::Columns,
     },
 };
 
@@ -120,7 +121,7 @@ impl Admin {
         let redriven = self
             .change_one(id, &Action::Redrive, corrected, entry)
             .await;
-        self.outbox.published().send_replace(());
+        self.outbox.tell_relays(Written::default());
         redriven
     }
 
@@ -186,7 +187,7 @@ impl Admin {
             self.try_sweep(filter, action, chunk, entry)
         )?;
         if matches!(action, Action::Redrive) {
-            self.outbox.published().send_replace(());
+            self.outbox.tell_relays(Written::default());
         }
         Ok(swept)
     }

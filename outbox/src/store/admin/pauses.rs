@@ -9,7 +9,7 @@ use super::{
 use crate::{
     collect::CollectVec as _,
     row::route::Queue,
-    store::{Dialect, Entry, fault::is_duplicate, row::Columns, wake::Signals},
+    store::{Dialect, Entry, Written, fault::is_duplicate, row::Columns, wake::Signals},
 };
 
 const SQL: &File = sql_file!("pauses");
@@ -61,7 +61,9 @@ impl Admin {
             Ok(has_changed)
         }
         .await;
-        tx.end(resumed).await
+        let resumed = tx.end(resumed).await;
+        self.outbox.tell_relays(Written::default());
+        resumed
     }
 }
 

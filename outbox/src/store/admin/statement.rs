@@ -8,7 +8,7 @@ use crate::{
     row::route::{Queue, Route},
     store::{
         Announcement, DbTime, Dialect, Prepared, Table,
-        sql::{expand, find},
+        sql::{expand, expand_for_sqlite, find},
         wake::Signals,
     },
 };
@@ -56,7 +56,7 @@ impl File {
         match dialect {
             Dialect::Mysql => table.render_in_backticks(&sql(self.mysql)),
             Dialect::Postgres => table.render(&sql(self.postgres), "public"),
-            Dialect::Sqlite => table.render(&sql(self.sqlite), "main"),
+            Dialect::Sqlite => table.render(&expand_for_sqlite(find(self.sqlite, name)), "main"),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     row::route::Queue,
     sorted::SortShared as _,
     store::{
-        DbTime, Dialect, Entry,
+        DbTime, Dialect, Entry, Written,
         retry::retry,
         row::{Columns as _, Row},
     },
@@ -94,7 +94,7 @@ impl Admin {
             "sweep",
             self.try_change_waiting(id, change, entry)
         );
-        self.outbox.published().send_replace(());
+        self.outbox.tell_relays(Written::default());
         changed
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    super::{Amended, Amendment, Dialect, On, Prepared, Target},
+    super::{Amended, Amendment, Dialect, On, Prepared, Target, Written},
     dedup_keys, due_of, read, transaction,
 };
 use crate::{Error, MessageState, collect::CollectVec as _, row::route::Queue};
@@ -47,7 +47,7 @@ pub(crate) async fn amend(
         };
         amending.ask(change.of(dialect), &asked).await?;
     }
-    outbox.published().send_replace(());
+    outbox.tell_relays(Written::default());
     Ok(Amended::Done)
 }
 

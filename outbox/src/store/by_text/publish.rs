@@ -32,7 +32,6 @@ pub(crate) async fn insert(
     };
     let published = write(&mut inserts, envelopes).await?;
     inserts.verify_transaction().await?;
-    outbox.published().send_replace(());
     Ok(published)
 }
 

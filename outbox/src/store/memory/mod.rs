@@ -18,12 +18,15 @@ use std::{
 
 use async_trait::async_trait;
 use sqlx::error::{DatabaseError, ErrorKind};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::broadcast,
+    time::{Instant, sleep},
+};
 
 pub(crate) use self::table::Table;
 use super::{
     Admin, DbTime, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingPrivileges,
-    Session, Store, Uses, Version, migrate::LATEST,
+    Session, Store, Uses, Version, Written, migrate::LATEST,
 };
 use crate::Error;
 
@@ -122,7 +125,15 @@ impl Store for MemoryStore {
     }
 
     fn has_unprobed_claims(&self) -> bool {
+        self.has_merged_claims() || self.table().publisher.is_some()
+    }
+
+    fn has_merged_claims(&self) -> bool {
         self.table().has_unwritten_rows
+    }
+
+    fn published(&self) -> Option<broadcast::Receiver<Written>> {
+        self.table().publisher.as_ref().map(|it| it.subscribe())
     }
 
     fn lanes_at_once(&self) -> usize {

@@ -19,7 +19,7 @@ use crate::{
     sorted::VecMap,
     store::{
         Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
-        Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark,
+        Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark, Written,
         claim::BytesLeft,
         reclaim::{self, Expired, ExpiredRows},
     },
@@ -52,6 +52,8 @@ pub(crate) struct Table {
     pub(crate) paused: BTreeSet<&'static str>,
     /// How many operations the relays have sent.
     pub(crate) operations: usize,
+    /// If this is set, the relays hear of each publish before its commit, like a relay in the publisher's process on MySQL.
+    pub(crate) publisher: Option<tokio::sync::broadcast::Sender<Written>>,
     /// All notifications so far.
     pub(crate) notifications: Vec<Notification>,
 }
@@ -126,6 +128,15 @@ impl Row {
         self.claimed(self.due_at).bytes()
     }
 
+    fn announcement(&self, is_copy: bool) -> Announcement {
+        Announcement {
+            topic: Announcement::topic(&self.queue.topic),
+            variant: Variant::FIRST,
+            lane: lane_column(self.lane),
+            is_copy,
+        }
+    }
+
     fn fail(&mut self, text: &str, is_dead: bool) {
         (self.error, self.is_dead) = ((self.attempts, Some(text.to_owned())), is_dead);
     }
@@ -161,6 +172,12 @@ impl Table {
             leased_until: DbTime::default(),
             error: (0, None),
         };
+        if let Some(publisher) = &self.publisher {
+            let _ = publisher.send(Written {
+                message: Some(id),
+                announcement: Some(row.announcement(false)),
+            });
+        }
         self.uncommitted.insert(self.last_id, row);
         self.last_id
     }
@@ -173,14 +190,8 @@ impl Table {
     }
 
     fn announce(&mut self, row: &Row, is_copy: bool) {
-        let announcement = Announcement {
-            topic: Announcement::topic(&row.queue.topic),
-            variant: Variant::FIRST,
-            lane: lane_column(row.lane),
-            is_copy,
-        };
         self.notifications
-            .push(Notification::Published(Some(announcement)));
+            .push(Notification::Published(Some(row.announcement(is_copy))));
     }
 
     pub(super) fn new_id(&mut self) -> Uuid {

@@ -22,10 +22,13 @@ use super::{
     session::Connected,
     values::{BindRange as _, hex, ids_json},
 };
-use crate::{lifecycle::Retry, row::route::Route};
+use crate::{
+    lifecycle::Retry,
+    row::route::{Queue, Route},
+};
 
 statements!("sql/claim.sql":
-    now, probe, due, claim, expired, reclaim, rows, held, dead_letter,
+    now, probe, due, unprobed, claim, expired, reclaim, rows, held, dead_letter,
 );
 
 /// The query that reads the database's clock.
@@ -76,7 +79,14 @@ impl Connected {
     async fn try_claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let statements = &outbox.mysql().claim;
-        let due = super::query(&statements.due)
+        let Queue { topic, subscriber } = claim.route.queue;
+        let due = match claim.is_unprobed {
+            true => (0..4).fold(super::query(&statements.unprobed), |query, _| {
+                query.bind(topic).bind(subscriber)
+            }),
+            false => super::query(&statements.due),
+        };
+        let due = due
             .bind_route(&claim.route)
             .bind(claim.cutoff.map(DbTime::micros))
             .bind(claim.watermark.due.map(DbTime::micros))

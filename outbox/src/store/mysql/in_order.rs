@@ -122,6 +122,10 @@ async fn due(
     let statements = &outbox.mysql().lanes;
     let parts = [(None, None), (Some(scan.number), scan.blocked_key)];
     let (probe, routes) = survey(outbox, &mut *tx, claim.queue, &parts, claim.cutoff).await?;
+    let is_unavailable = probe.unavailable_until.is_some_and(|it| it > probe.now);
+    if claim.is_unprobed && (probe.is_paused || probe.has_subscribers || is_unavailable) {
+        return Ok(Vec::new());
+    }
     if scan.blocked_key.is_some() {
         let lines = for_routes(&statements.lines, &mut *tx, &routes).await?;
         for (route, line) in routes.iter().zip(&lines) {

@@ -44,7 +44,7 @@ use sqlx::{
     AssertSqlSafe, Executor as _, Transaction,
     mysql::{MySqlArguments, MySqlDatabaseError},
 };
-use tokio::sync::watch;
+use tokio::sync::broadcast;
 
 use self::session::Connected;
 #[cfg(feature = "testing")]
@@ -248,9 +248,12 @@ impl Store for Mysql {
         None
     }
 
-    fn published(&self) -> Option<watch::Receiver<()>> {
-        let wake = self.outbox.settings().wake;
-        wake.then(|| self.outbox.published().subscribe())
+    fn has_unprobed_claims(&self) -> bool {
+        true
+    }
+
+    fn published(&self) -> Option<broadcast::Receiver<super::Written>> {
+        self.outbox.published()
     }
 
     fn listeners(&self, _: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error> {

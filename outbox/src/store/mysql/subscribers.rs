@@ -37,23 +37,14 @@ impl Connected {
         let Some(messages) = next(&outbox, &mut tx, fan_out).await.transpose() else {
             return tx.rollback().await.map(|()| 0);
         };
-        let fanned_out = ended(tx, messages).await;
-        fanned_out.inspect(|messages| tell(&outbox, *messages))
+        ended(tx, messages).await
     }
 
     async fn try_fan_out_in_order(&mut self, fan_out: &OrderedFanOut) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin_snapshot().await?;
         let messages = next_in_order(&outbox, &mut tx, fan_out).await;
-        let fanned_out = ended(tx, messages).await;
-        fanned_out.inspect(|messages| tell(&outbox, *messages))
-    }
-}
-
-/// Notifies the relays in this process. MySQL has no notifications of its own.
-fn tell(outbox: &Prepared, messages: u64) {
-    if messages > 0 {
-        outbox.published().send_replace(());
+        ended(tx, messages).await
     }
 }
 

@@ -102,6 +102,8 @@ impl Server {
         );
         match self {
             Self::MariaDb => {
+                // That cache creates a temporary table for each subquery of a probe, and no subquery runs twice with the same values.
+                sql += ", optimizer_switch = 'subquery_cache=off'";
                 sql += &format!(
                     ", max_statement_time = {:.3}, idle_transaction_timeout = {}",
                     limits.statement.as_secs_f64().max(0.001),

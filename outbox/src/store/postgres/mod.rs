@@ -237,6 +237,10 @@ impl Store for Postgres {
         true
     }
 
+    fn has_merged_claims(&self) -> bool {
+        true
+    }
+
     fn has_unprobed_claims(&self) -> bool {
         true
     }

@@ -28,15 +28,16 @@ use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, SqliteConnection, SqlitePool, Transaction,
     sqlite::{SqliteArguments, SqliteConnectOptions},
 };
+use tokio::sync::broadcast;
 
 #[cfg(feature = "testing")]
 pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
 pub(super) use self::{publish::insert, values::bind};
 use super::{
-    Access, Admin, Claims as _, Dialect, Executor, Limits, ListenerAddress, ListenerFactory,
+    Access, Admin, Claims as _, Executor, Limits, ListenerAddress, ListenerFactory,
     MigrationScript, MissingPrivileges, On, Prepared, ServerId, ServerStatus, Session, Settings,
-    Store, Uses, Version, admin::Connection, pool::Database, sql::expand,
+    Store, Uses, Version, admin::Connection, pool::Database, sql::expand_for_sqlite,
 };
 use crate::{Error, error::Context as _};
 
@@ -61,7 +62,7 @@ impl Statements {
         let render = |sql: &str| -> Arc<str> {
             settings
                 .table
-                .render(&expand(sql, Dialect::Sqlite), DEFAULT_SCHEMA)
+                .render(&expand_for_sqlite(sql), DEFAULT_SCHEMA)
                 .into()
         };
         Self {
@@ -86,7 +87,7 @@ pub(super) struct Sqlite {
     write_lock: Arc<WriteLock>,
 }
 
-/// How often an idle relay checks whether the file has changed. The check is cheap.
+/// How often a relay that waits for another process checks whether the file has changed. The check is cheap.
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Sqlite {
@@ -224,6 +225,10 @@ impl Store for Sqlite {
     /// There is no server, and a task would not detect the commits that other tasks make on its connection.
     fn has_scarce_connections(&self) -> bool {
         false
+    }
+
+    fn published(&self) -> Option<broadcast::Receiver<super::Written>> {
+        self.outbox.published()
     }
 
     fn watch_interval(&self) -> Option<Duration> {

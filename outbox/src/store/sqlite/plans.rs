@@ -1,4 +1,4 @@
-//! Tests that SQLite's query plans do not depend on the table statistics.
+//! Tests that SQLite's query plans depend neither on the table statistics nor on the values of parameters.
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
@@ -6,8 +6,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _, SqliteConnection, SqlitePoo
 
 use super::{DEFAULT_SCHEMA, claim, listed, publish, settle, subscribers};
 use crate::store::{
-    Dialect, Table,
-    sql::{blocks, expand, find},
+    Table,
+    sql::{blocks, expand_for_sqlite, find},
 };
 
 /// Returns the query plan of each statement.
@@ -25,9 +25,8 @@ async fn plans(file: &str, statements: &[Arc<str>]) -> BTreeMap<Arc<str>, Vec<St
     plans
 }
 
-#[tokio::test]
-async fn no_plan_depends_on_statistics() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+/// Creates all tables in this folder. Returns the URL and a pool.
+async fn migrated(folder: &tempfile::TempDir) -> (String, SqlitePool) {
     let file = format!("sqlite://{}?mode=rwc", folder.path().join("db").display());
     let pool = SqlitePool::connect(&file).await.expect("connects");
     crate::Outbox::default()
@@ -36,9 +35,13 @@ async fn no_plan_depends_on_statistics() {
         .expect("migrates");
     let inbox = crate::Outbox::default().migrate_inbox(&pool).await;
     inbox.expect("creates the inbox");
+    (file, pool)
+}
+
+fn statements() -> Vec<Arc<str>> {
     let statements = RefCell::new(Vec::new());
     let render = |sql: &str| -> Arc<str> {
-        let sql = expand(sql, Dialect::Sqlite);
+        let sql = expand_for_sqlite(sql);
         let sql = Table::default().render(&sql, DEFAULT_SCHEMA).into();
         statements.borrow_mut().push(Arc::clone(&sql));
         sql
@@ -70,7 +73,52 @@ async fn no_plan_depends_on_statistics() {
     }
     let statements = statements.take();
     assert!(statements.len() > 30);
+    statements
+}
 
+#[cfg(feature = "rusqlite-0_43")]
+#[tokio::test]
+async fn no_statement_is_compiled_again_when_it_runs() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    migrated(&folder).await;
+    let connection = rusqlite_0_43::Connection::open(folder.path().join("db")).expect("opens");
+    let others = [
+        include_str!("sql/groups.sql"),
+        include_str!("sql/outages.sql"),
+        include_str!("sql/overview.sql"),
+        include_str!("sql/pauses.sql"),
+        include_str!("sql/received_ids.sql"),
+        include_str!("sql/schedules.sql"),
+        include_str!("sql/topics.sql"),
+        include_str!("sql/traffic.sql"),
+    ];
+    let others = others.into_iter().flat_map(blocks);
+    for sql in others
+        .map(|(_, sql)| expand_for_sqlite(sql).into())
+        .chain(statements())
+    {
+        let mut statement = connection
+            .prepare(&sql)
+            .unwrap_or_else(|error| panic!("{error}: {sql}"));
+        for parameter in 1..=statement.parameter_count() {
+            statement
+                .raw_bind_parameter(parameter, "[]")
+                .expect("binds");
+        }
+        // The values make no sense, but a statement is compiled before it can fail.
+        let _ = statement.raw_query().next();
+        assert_eq!(
+            statement.get_status(rusqlite_0_43::StatementStatus::RePrepare),
+            0,
+            "{sql}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_plan_depends_on_statistics() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ((file, pool), statements) = (migrated(&folder).await, statements());
     let without = plans(&file, &statements).await;
     for (sql, steps) in &without {
         let scans = steps.iter().any(|step| step.ends_with("SCAN main.outbox"));

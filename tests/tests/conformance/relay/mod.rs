@@ -13,6 +13,7 @@ mod fences;
 mod found_topics;
 mod free_slots;
 mod health;
+mod in_process;
 mod leases;
 mod limits;
 mod listener;

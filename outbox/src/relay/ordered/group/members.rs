@@ -58,7 +58,9 @@ impl<'r> LaneHolder<'r> {
     /// Whether the topic's group may claim for it.
     fn is_ready(&self, topic: usize) -> bool {
         let (holding, served) = (&self.topics[topic], self.served(topic));
-        self.run.setup.store.has_unprobed_claims()
+        let store = &self.run.setup.store;
+        let is_alone = || self.groups[holding.group].members.len() == 1;
+        (store.has_merged_claims() || (store.has_unprobed_claims() && is_alone()))
             && self.is_served(topic)
             && holding.readers == Readers::One
             && holding.backoffs.is_empty()
@@ -123,6 +125,10 @@ impl<'r> LaneHolder<'r> {
 
     /// Decides, from the overview, which of the topics that are not merged leave their lanes to their group.
     pub(in crate::relay::ordered) fn choose_singles(&mut self) {
+        if !self.run.setup.store.has_merged_claims() {
+            // Each lane needs its own statements, so a probe costs less than a claim from lanes that may be empty.
+            return;
+        }
         for (topic, state) in self.run.ordered_topics.iter().enumerate() {
             if self.topics[topic].claimed_by == ClaimedBy::OwnTurn
                 && self.may_skip_probe(topic)

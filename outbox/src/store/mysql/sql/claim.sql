@@ -39,6 +39,23 @@ ORDER BY {{index_order}}
 LIMIT ?
 FOR UPDATE SKIP LOCKED;
 
+-- name: unprobed
+-- Like `due`, with the checks of `probe`. First binds the topic and the subscriber four times. The subqueries take no locks.
+SELECT {{claimed_columns}}, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
+FROM `outbox` AS o FORCE INDEX (route)
+WHERE NOT {{is_paused(?, ?)}}
+    AND NOT EXISTS (SELECT 1 FROM `outbox_outages`
+        WHERE topic = ? AND subscriber = REPLACE(?, '(unnamed)', '') AND until > UTC_TIMESTAMP(6))
+    AND NOT EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ? AND ? = '')
+    AND NOT EXISTS (SELECT 1 FROM `outbox_lanes` WHERE topic = ? AND subscriber = ? AND held_until > UTC_TIMESTAMP(6))
+    AND (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+    AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
+        IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
+    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
+ORDER BY {{index_order}}
+LIMIT ?
+FOR UPDATE SKIP LOCKED;
+
 -- name: claim
 UPDATE {{rows_by_id(?, listed)}}
 SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.fencing_token = ?,

@@ -31,7 +31,7 @@ SELECT json_group_array(bytes) FROM (
     WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
         AND state = 'pending' AND unsettled = 0 AND available_at <= ?6
     ORDER BY available_at, id
-    LIMIT +?7);
+    LIMIT ?7);
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"

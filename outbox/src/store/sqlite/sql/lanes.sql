@@ -4,8 +4,6 @@
 -- The index has a separate range for each variant, so a statement that needs the first rows lists the variants with one descent each,
 -- and reads the start of each range. To step to the next range, it compares with `>=` and adds 1 to the last column, because SQLite
 -- reads all equal rows when it compares row values with `>`.
---
--- Frequent statements have `LIMIT +?`. With a bare parameter there, SQLite prepares a statement again for each execution.
 
 -- name: take
 -- Binds lanes like `keep`. This cannot wait for another relay, because the transaction already has the file's write lock.
@@ -150,7 +148,7 @@ SELECT asked, (SELECT json_group_array(json_array(available_at, place, id, numbe
         WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, in_lane, of_key, number, seal, 0)
             AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= min({{now}}, ifnull(?4, 253402300799999))
         ORDER BY 1, 2, 3
-        LIMIT +?5))
+        LIMIT ?5))
 FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
 WHERE number IS NOT NULL AND (of_key = 0 OR NOT EXISTS (
     SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
@@ -189,13 +187,13 @@ CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON nex
             = (?1, ?2, 0, 0, parts->>0, parts->>1, parts->>2)
         AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= {{now}}
     ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id
-    LIMIT +?3)
+    LIMIT ?3)
 WHERE parts->>0 > 0
 UNION ALL
 SELECT id, available_at, ifnull(seq, rowid), key FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing')
 ORDER BY 2, 3, 1
-LIMIT +?3;
+LIMIT ?3;
 
 -- name: spread
 -- Binds a JSON object that maps ids to lanes.

@@ -1,0 +1,193 @@
+//! Decides when a relay polls for the messages that its own process has published.
+//!
+//! The library sees a publish but not its commit, because the caller owns the transaction. The relay therefore polls at increasing
+//! intervals until it has claimed the message. After a rollback, during a pause, or if another relay takes the message, the polls end with
+//! their schedule. A transaction that commits later than that is left to the regular poll.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::store::{Announcement, Written};
+
+/// How long after a publish the relay polls for it, in milliseconds. The last time is about the default poll interval.
+const SCHEDULE: [u64; 8] = [4, 12, 28, 60, 124, 252, 508, 1_020];
+
+const FIRST_POLL: Duration = Duration::from_millis(SCHEDULE[0]);
+
+/// The number of writes that the relay remembers.
+const MOST: usize = 64;
+
+/// The writes of this process whose messages the relay has not claimed yet, oldest first.
+#[derive(Debug)]
+pub(super) struct Awaited {
+    writes: VecDeque<Write>,
+    /// The least time between two polls, however many messages are published.
+    spacing: Duration,
+    polled_at: Option<Instant>,
+    /// When the relay last found a message that it did not await.
+    pub(super) surprised_at: Instant,
+}
+
+#[derive(Debug)]
+struct Write {
+    written: Written,
+    at: Instant,
+    is_polled: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Poll {
+    /// The first poll for these writes. Most transactions have committed by then, so the relay claims without a probe.
+    Claim(Vec<Announcement>),
+    /// A probe costs less than an empty claim.
+    Probe,
+}
+
+impl Awaited {
+    pub(super) fn new(spacing: Option<Duration>, now: Instant) -> Self {
+        Self {
+            writes: VecDeque::new(),
+            spacing: spacing.unwrap_or(FIRST_POLL),
+            polled_at: None,
+            surprised_at: now,
+        }
+    }
+
+    pub(super) fn add(&mut self, written: Written, now: Instant) {
+        if self.writes.len() == MOST
+            && let Some(forgotten) = self.writes.pop_front()
+            && !forgotten.is_polled
+        {
+            // A probe also finds the forgotten message.
+            self.writes[0].written = Written::default();
+        }
+        self.writes.push_back(Write {
+            written,
+            at: now,
+            is_polled: false,
+        });
+    }
+
+    pub(super) fn claimed(&mut self, message: Uuid, now: Instant) {
+        let is_awaited = |it: &Write| it.written.message == Some(message);
+        match self.writes.iter().position(is_awaited) {
+            Some(position) => drop(self.writes.remove(position)),
+            None => self.surprised_at = now,
+        }
+    }
+
+    /// A fan-out does not report its messages, and the polls for them end when a copy is claimed.
+    pub(super) fn fanned_out(&mut self, now: Instant) {
+        if self.writes.is_empty() {
+            self.surprised_at = now;
+        }
+    }
+
+    pub(super) fn next_poll(&self) -> Option<Instant> {
+        let first = self.writes.iter().find(|it| !it.is_polled);
+        let first = first.map(|it| it.at + FIRST_POLL);
+        let next = first.into_iter().chain(self.next_probe()).min()?;
+        Some(
+            self.polled_at
+                .map_or(next, |at| next.max(at + self.spacing)),
+        )
+    }
+
+    /// One probe serves all writes that their first poll has missed, so only the schedule of the newest one counts.
+    fn next_probe(&self) -> Option<Instant> {
+        let newest = self.writes.iter().rfind(|it| it.is_polled)?;
+        newest.polls().find(|at| Some(*at) > self.polled_at)
+    }
+
+    /// Returns the poll that is due, if there is one.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Poll> {
+        self.next_poll().filter(|at| *at <= now)?;
+        let mut probes = self.next_probe().is_some_and(|at| at <= now);
+        let mut announcements = Vec::new();
+        for write in &mut self.writes {
+            if !write.is_polled && write.at + FIRST_POLL <= now {
+                write.is_polled = true;
+                probes |= write.written.announcement.is_none();
+                announcements.extend(write.written.announcement);
+            }
+        }
+        self.polled_at = Some(now);
+        self.writes.retain(|it| it.polls().any(|at| at > now));
+        Some(match probes {
+            true => Poll::Probe,
+            false => Poll::Claim(announcements),
+        })
+    }
+}
+
+impl Write {
+    fn polls(&self) -> impl Iterator<Item = Instant> {
+        let after = SCHEDULE.into_iter().map(Duration::from_millis);
+        after.map(|after| self.at + after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::row::route::Variant;
+
+    /// Returns the times of the polls, in milliseconds. Each message has the time of its publish, and that of its claim.
+    fn polls(messages: &[(u64, Option<u64>)]) -> Vec<u64> {
+        let start = Instant::now();
+        let mut awaited = Awaited::new(None, start);
+        let announcement = Some(Announcement {
+            topic: 1,
+            variant: Variant::FIRST,
+            lane: 0,
+            is_copy: false,
+        });
+        let is_polled = |time: &u64| {
+            let now = start + Duration::from_millis(*time);
+            for (id, (published, claimed)) in (0..).map(Uuid::from_u128).zip(messages) {
+                if published == time {
+                    let message = Some(id);
+                    awaited.add(
+                        Written {
+                            message,
+                            announcement,
+                        },
+                        now,
+                    );
+                } else if *claimed == Some(*time) {
+                    awaited.claimed(id, now);
+                }
+            }
+            awaited.poll(now).is_some()
+        };
+        (0..5_000).filter(is_polled).collect()
+    }
+
+    #[test]
+    fn the_polls_end_with_the_claim_or_with_their_schedule() {
+        assert_eq!(polls(&[(0, Some(6))]), [4]);
+        assert_eq!(polls(&[(0, Some(62))]), [4, 12, 28, 60]);
+        assert_eq!(polls(&[(0, None)]), SCHEDULE);
+    }
+
+    #[test]
+    fn a_message_that_is_claimed_with_an_earlier_one_gets_no_poll() {
+        assert_eq!(polls(&[(0, Some(5)), (2, Some(5))]), [4]);
+    }
+
+    #[test]
+    fn the_claim_of_another_message_does_not_end_the_polls_for_a_slow_commit() {
+        let polls = polls(&[(0, Some(510)), (130, Some(136))]);
+        assert_eq!(polls, [4, 12, 28, 60, 124, 134, 252, 508]);
+    }
+
+    #[test]
+    fn frequent_publishes_neither_add_polls_nor_postpone_them() {
+        let unclaimed = Vec::from_iter((0..200).map(|at| (at, None)));
+        let polls = polls(&unclaimed);
+        assert_eq!(polls[..50], Vec::from_iter((1..=50).map(|n| 4 * n)));
+        assert!(polls.len() <= 50 + SCHEDULE.len(), "{polls:?}");
+    }
+}

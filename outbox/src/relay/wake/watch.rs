@@ -1,0 +1,91 @@
+//! Watches a database that is a file for commits. That finds the messages of other processes before the next poll.
+
+use std::time::Duration;
+
+use tokio::{
+    sync::watch::Receiver,
+    time::{Instant, timeout_at},
+};
+
+use super::Reasons;
+use crate::relay::{
+    Run,
+    connection::{Connection, with_session},
+    support::locked,
+};
+
+/// The watch rests once the relay has found only the messages of its own process for this long.
+const QUIET: Duration = Duration::from_secs(3);
+
+const RESTING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One task's watch.
+pub(crate) struct Watch {
+    /// Signals that a publish in this process may have committed.
+    requests: Receiver<()>,
+    checked_at: Instant,
+}
+
+impl Watch {
+    pub(crate) fn new(run: &Run) -> Self {
+        Self {
+            requests: run.wake.check_file.subscribe(),
+            checked_at: Instant::now(),
+        }
+    }
+
+    /// Waits until the store detects a commit. Never completes if the store does not watch for commits.
+    pub(crate) async fn committed(&mut self, run: &Run, connection: &mut Connection) {
+        loop {
+            self.check_is_due(run).await;
+            if self.has_changed(connection).await {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the store detects a commit, the claiming task is woken, or it is time `until`. Returns `None` in the last case.
+    pub(super) async fn committed_or_woken(
+        &mut self,
+        run: &Run,
+        connection: &mut Connection,
+        until: Instant,
+    ) -> Option<Reasons<usize>> {
+        // Under a load from another process, more rows have arrived during the last claim.
+        let mut is_due = run.setup.store.watch_interval().is_some() && !is_resting(run);
+        while !(is_due && self.has_changed(connection).await) {
+            // A signal must not cancel the statement.
+            tokio::select! {
+                biased;
+                woken = timeout_at(until, run.wake.claims.next()) => return woken.ok(),
+                () = self.check_is_due(run) => is_due = true,
+            }
+        }
+        Some(Reasons {
+            look: true,
+            ..Reasons::default()
+        })
+    }
+
+    async fn check_is_due(&mut self, run: &Run) {
+        let interval = match run.setup.store.watch_interval() {
+            None => return std::future::pending().await,
+            Some(_) if is_resting(run) => RESTING_INTERVAL,
+            Some(interval) => interval,
+        };
+        let _ = timeout_at(self.checked_at + interval, self.requests.changed()).await;
+    }
+
+    async fn has_changed(&mut self, connection: &mut Connection) -> bool {
+        self.checked_at = Instant::now();
+        let changed = with_session!(connection, "watching for messages", |session| session
+            .changed());
+        // If this is an error, the next probe reports it.
+        !matches!(changed, Ok(false))
+    }
+}
+
+fn is_resting(run: &Run) -> bool {
+    let awaited = run.wake.awaited.as_ref();
+    awaited.is_some_and(|awaited| locked(awaited).surprised_at.elapsed() >= QUIET)
+}
