@@ -1,7 +1,8 @@
-//! Compile-time warnings. The library's `router/check/lint.rs` has their texts, and explains the mechanism.
+//! Compile-time warnings, and the lint attributes of generated items. The library's `router/check/lint.rs` has their texts, and explains the mechanism.
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
+use syn::Attribute;
 
 use crate::{
     krate::Krate,
@@ -18,6 +19,30 @@ pub(crate) fn warn(tokens: &impl ToTokens, krate: &Krate, code: &TokenStream) ->
     tools::warning(
         quote_spanned!(emitted(first)=> const _: () = #private::Lint::<{ #code }>::#warning;),
     )
+}
+
+/// Generates an item that warns about the package's set-up. `-D warnings` does not make it an error, because such a package used to build.
+pub(crate) fn warn_about_setup(at: &Ident, text: &str) -> TokenStream {
+    let name = Ident::new("OUTBOX_SETUP", at.span());
+    tools::warning(quote_spanned! {emitted(at.span())=>
+        #[warn(warnings, deprecated)]
+        const _: () = { #[deprecated = #text] const #name: () = (); #name };
+    })
+}
+
+/// Repeats an item's `#[allow]` and `#[expect]` attributes for the items that are generated from it. An expectation becomes an `allow`,
+/// because its lint need not fire in each of them.
+pub(crate) fn allows(attrs: &[Attribute]) -> TokenStream {
+    let lists = attrs
+        .iter()
+        .filter(|attr| attr.path().is_ident("allow") || attr.path().is_ident("expect"));
+    let allows = lists
+        .filter_map(|attr| attr.meta.require_list().ok())
+        .map(|list| {
+            let lints = &list.tokens;
+            quote_spanned!(emitted(ends(list).0)=> #[allow(#lints)])
+        });
+    allows.collect()
 }
 
 /// The code of the warning with this name.

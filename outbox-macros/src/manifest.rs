@@ -1,12 +1,17 @@
 //! Reads the table `package.metadata.outbox` of the package that is being compiled.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote_spanned;
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue};
 
 use crate::span::emitted;
+
+const KEYS: [&str; 2] = ["schema", "readers"];
 
 #[derive(Default)]
 pub(crate) struct Settings {
@@ -28,21 +33,88 @@ pub(crate) fn settings() -> Settings {
     read().unwrap_or_default()
 }
 
-fn read() -> Result<Settings, &'static str> {
-    let text = path().and_then(|path| std::fs::read_to_string(path).ok());
+/// Calls `read` with the table `metadata.outbox` in this section of a manifest.
+fn with_table<T>(text: &str, section: &str, read: impl FnOnce(Option<&DeValue<'_>>) -> T) -> T {
     // Most manifests have no metadata, and cargo has already reported an invalid one.
     let manifest = text
-        .as_deref()
-        .filter(|text| text.contains("metadata"))
-        .and_then(|text| DeTable::parse(text).ok());
-    let table = manifest.as_ref().and_then(|manifest| {
-        let metadata = manifest
-            .get_ref()
-            .get("package")?
-            .get_ref()
-            .get("metadata")?;
+        .contains("metadata")
+        .then(|| DeTable::parse(text).ok())
+        .flatten();
+    read(manifest.as_ref().and_then(|manifest| {
+        let metadata = manifest.get_ref().get(section)?.get_ref().get("metadata")?;
         Some(metadata.get_ref().get("outbox")?.get_ref())
+    }))
+}
+
+fn keys(text: &str, section: &str) -> Vec<String> {
+    with_table(text, section, |table| {
+        let keys = table
+            .and_then(DeValue::as_table)
+            .into_iter()
+            .flat_map(|table| table.keys());
+        keys.map(|key| key.get_ref().to_string()).collect()
+    })
+}
+
+fn own_text() -> String {
+    path()
+        .and_then(|path| fs::read_to_string(path).ok())
+        .unwrap_or_default()
+}
+
+/// The manifest of the package's workspace, which may be the package's own.
+fn workspace_text() -> String {
+    let Some(path) = path() else {
+        return String::new();
+    };
+    let mut manifests = path
+        .ancestors()
+        .skip(1)
+        .filter_map(|folder| fs::read_to_string(folder.join("Cargo.toml")).ok());
+    manifests
+        .find(|text| text.contains("[workspace"))
+        .unwrap_or_default()
+}
+
+/// Describes each setting that has no effect.
+pub(crate) fn ignored_settings() -> Vec<String> {
+    let own = keys(&own_text(), "package");
+    let unknown = own.iter().filter(|key| !KEYS.contains(&key.as_str())).map(|key| {
+        format!("`[package.metadata.outbox]` in Cargo.toml has the unknown key `{key}`; its keys are `schema` and `readers`")
     });
+    let misplaced = keys(&workspace_text(), "workspace").into_iter().filter(|key| !own.contains(key)).map(|key| {
+        format!("`{key}` in `[workspace.metadata.outbox]` has no effect; set it under `[package.metadata.outbox]` in each package's Cargo.toml")
+    });
+    unknown.chain(misplaced).collect()
+}
+
+/// If the user has asked for schemas, but the package gets no schema tests, returns what is missing.
+pub(crate) fn missing_for_schemas() -> Option<&'static str> {
+    let is_on = |table: Option<&DeValue<'_>>| {
+        table.and_then(|table| table.get("schema")?.get_ref().as_bool())
+    };
+    match settings().schema {
+        Some(true) if !cfg!(feature = "contracts") => Some(
+            "this package has `schema = true`, but no schema is tested; add `outbox = { …, features = [\"contracts\"] }` under \
+             `[dev-dependencies]`",
+        ),
+        None if !cfg!(feature = "schema")
+            && with_table(&workspace_text(), "workspace", is_on) == Some(true) =>
+        {
+            Some(
+                "packages do not inherit `schema = true` from the workspace, so no schema is tested; set it under \
+             `[package.metadata.outbox]`, or enable outbox's feature `schema` for all packages",
+            )
+        }
+        _ => None,
+    }
+}
+
+fn read() -> Result<Settings, &'static str> {
+    with_table(&own_text(), "package", settings_in)
+}
+
+fn settings_in(table: Option<&DeValue<'_>>) -> Result<Settings, &'static str> {
     let Some(table) = table else {
         return Ok(Settings::default());
     };

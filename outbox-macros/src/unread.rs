@@ -4,6 +4,9 @@
 //! those of its entries. A message's function also uses a constant whose name is the text of the warning. Only that constant has the user's
 //! context, so rustc reports nothing else. `router/check/unread.rs` of the library covers the readers that do not name a type.
 //!
+//! rustc counts all code under `allow(dead_code)` or `expect(dead_code)` as used. The functions deny that lint, so that such an attribute on a
+//! module of handlers does not hide their messages. rustc never reports the functions themselves, because of the underscore.
+//!
 //! `#[warn(dead_code, reason = "...")]` would give a better text, but it does not compile under `forbid(dead_code)`.
 
 use std::env;
@@ -53,7 +56,7 @@ impl Link<'_> {
         let constant = quote_spanned!(span.resolved_at(context)=> const #name: () = (););
         let (Self { ident, allow, .. }, private) = (self, self.krate.private(span));
         // A build of the tests may lack the router, and tests define messages that they only publish.
-        quote_spanned!(span=> #[cfg(not(test))] const _: () = { #constant #function #allow const _: () = #private::reads!(if #ident, #version); };)
+        quote_spanned!(span=> #[cfg(not(test))] #allow const _: () = { #constant #function const _: () = #private::reads!(if #ident, #version); };)
     }
 
     /// For a type that counts as read without a router.
@@ -84,6 +87,7 @@ impl Link<'_> {
             #allow
             impl #impl_generics #ident #type_generics #where_clause {
                 #[doc(hidden)]
+                #[deny(dead_code)]
                 #vis fn __outbox_read(&self) { #statement #reads }
             }
         })

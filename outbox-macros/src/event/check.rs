@@ -15,6 +15,7 @@ pub(super) struct Event {
     pub(super) methods: bool,
     pub(super) shared_topics: bool,
     pub(super) deprecated: bool,
+    pub(super) allows: proc_macro2::TokenStream,
     pub(super) wrapped: Vec<Wrapped>,
 }
 
@@ -35,6 +36,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Event {
         shared_topics,
         variants,
         deprecated,
+        allows,
     } = parsed;
     Event {
         krate,
@@ -44,6 +46,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Event {
         methods,
         shared_topics,
         deprecated,
+        allows,
         wrapped: variants
             .into_iter()
             .filter_map(|variant| wrapped(variant, errors))

@@ -23,6 +23,7 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
         generics,
         methods,
         deprecated,
+        allows,
         wrapped,
         ..
     } = event;
@@ -44,7 +45,10 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
             .where_clause
             .as_ref()
             .map(|clause| quote_spanned!(span=> #clause)),
-        allow: deprecated.then(|| quote_spanned!(span=> #[allow(deprecated)])),
+        allow: Some(match deprecated {
+            true => quote_spanned!(span=> #allows #[allow(deprecated)]),
+            false => allows.clone(),
+        }),
         methods: *methods,
         sealed: false,
     };

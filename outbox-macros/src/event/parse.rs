@@ -19,6 +19,7 @@ pub(super) struct Parsed {
     pub(super) variants: Vec<Variant>,
     /// Whether the event or one of its variants is `#[deprecated]`.
     pub(super) deprecated: bool,
+    pub(super) allows: TokenStream,
 }
 
 /// Parses the enum. Returns `None` if the item is not an enum, or is already a message.
@@ -79,6 +80,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
             arg.value.is_none() || errors.ok(arg.flag("shared_topics")) == Some(true)
         }),
         deprecated: attrs.iter().any(deprecated) || inner.any(deprecated),
+        allows: crate::lint::allows(&attrs),
         ident,
         vis,
         generics,

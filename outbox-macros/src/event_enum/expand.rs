@@ -21,8 +21,11 @@ pub(super) fn expand(event: &Event) -> TokenStream {
         messages,
     } = event;
     let (ident, generics, span) = (&item.ident, &item.generics, over(&item.ident));
-    let allow =
-        span::has_word(item, &["deprecated"]).then(|| quote_spanned!(span=> #[allow(deprecated)]));
+    let mut allow = lint::allows(&item.attrs);
+    allow.extend(
+        span::has_word(item, &["deprecated"]).then(|| quote_spanned!(span=> #[allow(deprecated)])),
+    );
+    let allow = Some(allow);
     let (mut tokens, mut arms, mut variants) = (TokenStream::new(), Vec::new(), Vec::new());
     for (index, (variant, message)) in item.variants.iter().zip(messages).enumerate() {
         let name = &message.ident;

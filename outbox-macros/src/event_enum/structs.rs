@@ -95,11 +95,14 @@ pub(super) fn expand(event: &Event, variant: &Variant, message: &Message) -> Tok
 }
 
 fn named(attrs: &[Attribute], names: &[&str]) -> TokenStream {
-    attrs
-        .iter()
-        .filter(|attr| names.iter().any(|name| attr.path().is_ident(name)))
-        .map(|attr| attr.to_token_stream())
-        .collect()
+    let copy = |attr: &Attribute| match names.iter().find(|name| {
+        attr.path().is_ident(name) || attr.path().is_ident("expect") && **name == "allow"
+    }) {
+        Some(&"allow") => crate::lint::allows(std::slice::from_ref(attr)),
+        Some(_) => attr.to_token_stream(),
+        None => TokenStream::new(),
+    };
+    attrs.iter().map(copy).collect()
 }
 
 /// Returns the serde attributes that concern the variant's fields. Those for the tag are not needed, because the topic names the variant.

@@ -9,7 +9,7 @@ use super::{
     check::{Handler, Output},
 };
 use crate::{
-    span::{self, all, emitted, ours, over, unraw},
+    span::{self, emitted, ours, over, unraw},
     unread,
 };
 
@@ -310,12 +310,11 @@ pub(super) fn outcome(
 /// Repeats the user's `#[allow]`s from the function, for the impls that name the types in its signature. Also allows
 /// `deprecated` for a deprecated function, because the generated call only passes the message on and should not warn.
 fn allows(attrs: &[syn::Attribute], span: Span) -> TokenStream {
-    let of = |name: &'static str| attrs.iter().filter(move |attr| attr.path().is_ident(name));
-    let allowed: Vec<_> = of("allow").cloned().collect();
-    let deprecated = of("deprecated")
-        .next()
+    let deprecated = attrs
+        .iter()
+        .find(|attr| attr.path().is_ident("deprecated"))
         .map(|_| quote_spanned!(span=> #[allow(deprecated)]));
-    let allowed = all(&allowed);
+    let allowed = crate::lint::allows(attrs);
     quote!(#allowed #deprecated)
 }
 

@@ -1,7 +1,7 @@
 //! Checks an item annotated with `#[outbox::message]`: its fields, its version and its validation rules.
 
 use proc_macro2::Ident;
-use syn::{Attribute, Expr, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
+use syn::{Expr, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
 
 use super::{
     announces::Announces,
@@ -51,7 +51,7 @@ pub(super) struct Message {
     pub(super) key: Key,
     pub(super) tenant: Key,
     pub(super) deprecated: bool,
-    pub(super) allows: Vec<Attribute>,
+    pub(super) allows: proc_macro2::TokenStream,
 }
 
 /// Checks the item. Returns `None` if serde's derives would fail on it, because then not even a stub compiles.

@@ -212,12 +212,13 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
     publish.expand(&body)
 }
 
-/// Uses of a deprecated message should warn, but its generated impls should not.
-fn allow(message: &Message) -> Option<TokenStream> {
-    let span = over(&message.ident);
-    message
+/// The lint attributes for the generated items. Uses of a deprecated message should warn, but its generated impls should not.
+pub(super) fn allow(message: &Message) -> Option<TokenStream> {
+    let (span, allows) = (over(&message.ident), &message.allows);
+    let deprecated = message
         .deprecated
-        .then(|| quote_spanned!(span=> #[allow(deprecated)]))
+        .then(|| quote_spanned!(span=> #[allow(deprecated)]));
+    Some(quote!(#allows #deprecated))
 }
 
 /// Returns the topic. If the topic is invalid, returns a unique placeholder, because the router would report two empty
@@ -250,7 +251,6 @@ fn lineage(message: &Message) -> Option<Lineage> {
         ..
     } = message;
     let earlier = message.from.as_ref()?;
-    let allows = span::all(allows);
     let span = over(earlier);
     let private = krate.private(span);
     let [version, payload] = ["outbox_version", "outbox_payload"].map(ours);

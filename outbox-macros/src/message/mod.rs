@@ -36,7 +36,7 @@ pub(crate) use self::{
     order::Order,
     parse::carried_by,
 };
-use crate::{errors::Errors, manifest};
+use crate::{errors::Errors, lint, manifest};
 
 /// The arguments of the attribute.
 pub(crate) const ARGUMENTS: &[&str] = &[
@@ -100,6 +100,9 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
         tokens.extend(manifest::tracked());
         if errors.is_empty() {
             tokens.extend(expand::unread_warning(&message));
+            for text in manifest::ignored_settings() {
+                tokens.extend(lint::warn_about_setup(&message.ident, &text));
+            }
         }
     }
     errors.to_tokens(&mut tokens);

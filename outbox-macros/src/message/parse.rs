@@ -60,7 +60,7 @@ pub(super) struct Parsed {
     pub(super) deprecated: bool,
     /// The user's `#[allow]`s on the item, repeated on the impl that names the type of `from`,
     /// which may be deprecated.
-    pub(super) allows: Vec<Attribute>,
+    pub(super) allows: TokenStream,
 }
 
 /// `version = 2, from = …`
@@ -189,8 +189,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
 
     let garde = Garde::of(&item);
     let deprecated = attributes(&item).any(|attr| attr.path().is_ident("deprecated"));
-    let allow = |attr: &&Attribute| attr.path().is_ident("allow");
-    let allows = item.attrs.iter().filter(allow).cloned().collect();
+    let allows = crate::lint::allows(&item.attrs);
     let shape = match item.data {
         Data::Struct(data) => Shape::Struct(fields(data.fields, errors)),
         Data::Enum(data) => Shape::Enum(

@@ -162,7 +162,7 @@ impl Search<'_> {
             let private = krate.private(span);
             quote_spanned!(span=> #private::lint::deny)
         };
-        self.found.extend(span::all(allows));
+        self.found.extend(allows.clone());
         self.found.extend(match event {
             Some(_) => span::const_assert(at, deny, code),
             None => lint::warn(at, krate, &code),

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     args::{Arg, Args},
     errors::Errors,
+    lint, manifest,
     span::{over, unraw},
 };
 
@@ -26,6 +27,8 @@ pub(super) enum Schema {
     Own,
     /// `schema = false`
     None,
+    /// The user has asked for schemas, but the set-up lacks what this text says.
+    Untested(&'static str),
     /// `schema = "schemas/orders.placed/v1.json"`: the schema of another team, which the message
     /// has to match.
     Contract(Contract),
@@ -53,7 +56,10 @@ impl Schema {
         let role = args.take("role");
         let schema = args.take("schema");
         let Some(schema) = schema else {
-            return if is_enabled() { Self::Own } else { Self::None };
+            return match is_enabled() {
+                true => Self::Own,
+                false => manifest::missing_for_schemas().map_or(Self::None, Self::Untested),
+            };
         };
         let role = match role {
             None => Role::Both,
@@ -89,7 +95,7 @@ impl Schema {
 /// Whether the types of the crate that is being compiled have schemas.
 #[cfg(feature = "contracts")]
 pub(super) fn is_enabled() -> bool {
-    crate::manifest::settings()
+    manifest::settings()
         .schema
         .unwrap_or(cfg!(feature = "schema"))
 }
@@ -164,7 +170,8 @@ impl Role {
 
 /// Generates the schema-related items of the `Message` impl.
 pub(super) fn items(message: &Message) -> Option<TokenStream> {
-    if !cfg!(feature = "contracts") || matches!(message.schema, Schema::None) {
+    if !cfg!(feature = "contracts") || matches!(message.schema, Schema::None | Schema::Untested(_))
+    {
         return None;
     }
     let span = over(&message.ident);
@@ -216,15 +223,13 @@ fn key(key: &Key) -> String {
 
 /// Generates the message's schema test.
 pub(super) fn test(message: &Message) -> Option<TokenStream> {
-    if !cfg!(feature = "contracts") {
-        return None;
-    }
     let ident = &message.ident;
     let span = over(ident);
     let private = message.krate.private(span);
-    let folder = quote_spanned!(span=> ::core::env!("CARGO_MANIFEST_DIR"));
+    let folder = quote_spanned!(span=> &#private::package_folder(::core::env!("CARGO_MANIFEST_DIR"), ::core::option_env!("CARGO_PKG_NAME")));
     let (name, check) = match &message.schema {
         Schema::None => return None,
+        Schema::Untested(missing) => return Some(ignored_test(ident, missing)),
         Schema::Own if message.event.is_some() => {
             let event = crate::span::text(&message.event);
             let conditional = message
@@ -249,9 +254,7 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
         }
     };
     let name = format_ident!("outbox_{name}_of_{}", snake(ident), span = span);
-    let allow = message
-        .deprecated
-        .then(|| quote_spanned!(span=> #[allow(deprecated)]));
+    let allow = super::expand::allow(message);
     Some(quote_spanned! {span=>
         #allow
         #[::core::prelude::v1::test]
@@ -259,6 +262,25 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
             #check
         }
     })
+}
+
+/// Shows in the compiler's output, and in that of `cargo test`, that a message's schema test is missing. Other builds need no test.
+fn ignored_test(ident: &Ident, missing: &str) -> TokenStream {
+    let span = over(ident);
+    let (name, warning) = (
+        format_ident!("outbox_schema_of_{}", snake(ident), span = span),
+        lint::warn_about_setup(ident, missing),
+    );
+    quote_spanned! {span=>
+        #[cfg(test)]
+        #warning
+        #[warn(warnings)]
+        #[::core::prelude::v1::test]
+        #[ignore = #missing]
+        fn #name() {
+            ::std::eprintln!("warning: {}", #missing);
+        }
+    }
 }
 
 /// Converts `OrderPlaced` to `order_placed`.

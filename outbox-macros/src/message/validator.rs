@@ -5,12 +5,7 @@ use quote::{ToTokens as _, quote_spanned};
 use syn::{DeriveInput, ExprPath};
 
 use super::{attribute::derives, check::Message, parse::attributes};
-use crate::{
-    args::Args,
-    errors::Errors,
-    lint,
-    span::{all, over},
-};
+use crate::{args::Args, errors::Errors, lint, span::over};
 
 pub(super) enum Validator {
     /// The item has no rules, or `validator = false`.
@@ -82,7 +77,7 @@ pub(super) fn warning(
         return None;
     };
     Some(TokenStream::from_iter([
-        all(allows),
+        allows.clone(),
         lint::warn(at, krate, &lint::code("VALIDATOR", krate)),
     ]))
 }

@@ -133,6 +133,7 @@ const INHERENT: &[&str] = &[
 const ATTRIBUTES: &[&str] = &[
     "allow",
     "cfg",
+    "deny",
     "deprecated",
     "derive",
     "doc",

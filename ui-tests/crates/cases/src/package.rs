@@ -22,6 +22,8 @@ pub enum Target {
     Library,
     /// A test program, at the path `case`.
     Tests,
+    /// `cargo check --tests`.
+    CheckedTests,
 }
 
 impl Cases {
@@ -62,11 +64,13 @@ impl Package<'_> {
                 .env("CARGO_BIN_NAME", "case"),
             Target::Library => compiler.args(["--emit=metadata", "--crate-type=lib"]),
             Target::Tests => compiler.arg("--test"),
+            Target::CheckedTests => compiler.args(["--emit=metadata", "--test"]),
         };
         let ran = compiler
             .args(&self.cases.arguments)
             .args(["--error-format=short", "case.rs"])
             .env("CARGO_MANIFEST_DIR", self.folder.path())
+            .env("CARGO_PKG_NAME", "case")
             .current_dir(&self.folder)
             .output()
             .expect("the compiler starts");
