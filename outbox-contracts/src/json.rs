@@ -10,6 +10,9 @@ use crate::document::excerpt;
 /// Parses a file. A caller that reads the file itself may leave the byte-order mark in the text.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    if let Some(conflict) = merge_conflict(text) {
+        return Err(conflict);
+    }
     serde_json::from_str(text).map_err(|error| {
         let text = error.to_string();
         text.replace(
@@ -17,6 +20,19 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
             "nested more than 127 levels deep",
         )
     })
+}
+
+/// The beginning of the error about a file that has conflict markers.
+pub const MERGE_CONFLICT: &str = "it has a merge conflict";
+
+/// Describes the conflict markers in a JSON file, if it has any. A file that is deleted instead would be compared with nothing.
+#[must_use]
+pub fn merge_conflict(text: &str) -> Option<String> {
+    let line = 1 + text.lines().position(|line| line.starts_with("<<<<<<<"))?;
+    Some(format!(
+        "{MERGE_CONFLICT} at line {line}; take this file as the deployed branch has it, for example with `git checkout main -- FILE`, and \
+         if a test writes it, then run `OUTBOX_SCHEMA=accept cargo test`"
+    ))
 }
 
 /// The paths of the members that occur twice in one object of valid JSON. Parsing silently keeps the last one.

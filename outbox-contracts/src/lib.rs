@@ -13,4 +13,4 @@ pub mod package;
 pub mod schema;
 pub mod service;
 
-pub use self::json::pretty;
+pub use self::json::{MERGE_CONFLICT, merge_conflict, pretty};

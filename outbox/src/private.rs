@@ -58,7 +58,7 @@ pub use crate::schema::{
         Declared, HasSchema, add_example, assert_schema, declare, declare_payload, root_schema,
     },
     json_kind::{Field, KindsOf, Optional, UnknownKinds, UnknownOption, assert_field_kind},
-    lockfile::{check as check_schema, check_variant as check_schema_of_variant},
+    lockfile::{check as check_schema, check_variant as check_schema_of_variant, package_folder},
 };
 #[cfg(feature = "contracts")]
 pub use {

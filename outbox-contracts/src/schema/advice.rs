@@ -51,7 +51,7 @@ pub fn advice(schema: &Schema, changes: &[Change], has_successor: bool, accept: 
     if breaking.all(|change| matches!(change.step, Step::Withdrawn(_))) {
         return format!(
             "These changes can't be accepted, because readers may rely on the guarantee. If you mean to give it up, delete \
-             `x-outbox-contract` from the file and run `{accept}`"
+             `x-outbox-contract` from the file and run `{accept}`, which then compares only the payloads"
         );
     }
     let suffix = format!("V{version}");
@@ -64,7 +64,8 @@ pub fn advice(schema: &Schema, changes: &[Change], has_successor: bool, accept: 
         schema.topic
     );
     let unpublished = format!(
-        "If no message of version {version} was ever published, delete its two files and run `{accept}`"
+        "If no message of version {version} was ever published, delete its two files and run `{accept}`; nothing then checks that \
+         payloads of the earlier form can be read"
     );
     if has_successor || title == old {
         let only_rules = changes

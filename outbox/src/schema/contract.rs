@@ -26,7 +26,7 @@ pub enum Role {
 /// If the type and the schema are incompatible. The panic message lists the differences field by field.
 #[track_caller]
 pub fn check<M: Message>(crate_folder: &str, file: &str, role: Role) {
-    if super::renames::only_lists(M::TOPIC) {
+    if super::this_build::only_lists::<M>(false) {
         return;
     }
     if let Err(text) = agree::<M>(Path::new(crate_folder), file, role) {

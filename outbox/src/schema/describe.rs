@@ -24,7 +24,9 @@ pub(super) enum Form {
 /// Describes only the payload. Returns `None` for a message with `schema = false`.
 pub(super) fn short(message: &MessageInfo) -> Option<Contract> {
     let schema = |settings: SchemaSettings| {
-        Some((message.json_schema)(settings.into_generator())?.to_value())
+        super::defaults::only_constant(|| {
+            Some((message.json_schema)(settings.clone().into_generator())?.to_value())
+        })
     };
     let settings = SchemaSettings::draft2020_12;
     Some(Contract::new(

@@ -11,12 +11,22 @@ use outbox_contracts::{pretty, schema::advice};
 use super::{
     Change, Contract, Schema, file,
     renames::{self, Enum},
-    round_trip,
+    round_trip, this_build,
 };
 use crate::{Message, decode::decode, message::MessageInfo};
 
 /// The environment variable that makes the test write its files.
 const ACCEPT: &str = "OUTBOX_SCHEMA";
+
+/// The folder of the package under test, given its folder and its name at compile time. The two folders differ after a move, and for a
+/// nextest archive.
+#[must_use]
+pub fn package_folder(compiled_in: &str, package: Option<&str>) -> String {
+    // A program that another package's test has started inherits that package's variables.
+    let is_own = package.is_some() && std::env::var("CARGO_PKG_NAME").ok().as_deref() == package;
+    let present = std::env::var("CARGO_MANIFEST_DIR").ok().filter(|_| is_own);
+    present.unwrap_or_else(|| compiled_in.to_owned())
+}
 
 /// Checks that the message's schema matches its schema file, and that each sample next to that file can be decoded.
 ///
@@ -40,9 +50,13 @@ pub fn check_variant<M: Message>(crate_folder: &str, name: &str, conditional: &s
 
 #[track_caller]
 fn check_type<M: Message>(crate_folder: &str, of_enum: Option<Enum<'_>>) {
-    if renames::only_lists(M::TOPIC) {
+    if this_build::only_lists::<M>(true) {
         return;
     }
+    assert!(
+        Path::new(crate_folder).is_dir(),
+        "the package's folder {crate_folder} does not exist; run the tests with cargo or nextest, which say where it is now"
+    );
     let accept = is_accepting();
     let Some(schema) = Schema::of::<M>() else {
         return;
@@ -83,6 +97,12 @@ struct Lockfile {
 
 pub(super) const COMMAND: &str = "OUTBOX_SCHEMA=accept cargo test";
 
+pub(super) const UNSTABLE: &str = "is different each time that it is generated, so no file can match it; look for a random value or the \
+    current time in a `#[schemars(..)]` attribute or in a `JsonSchema` impl";
+
+/// The names and the texts of the files that an accepted change needs.
+type Writes = Vec<(String, String)>;
+
 impl Lockfile {
     fn of(schema: &Schema, crate_folder: &str, accept: bool) -> Self {
         let shown = format!("schemas/{}", schema.topic());
@@ -95,8 +115,11 @@ impl Lockfile {
 
     fn check<M: Message>(&self, schema: &Schema) -> Result<(), String> {
         Self::read_back(schema)?;
-        self.hold(schema, &MessageInfo::of::<M>())?;
-        self.made::<M>(schema)?;
+        let held = self.hold(schema, &MessageInfo::of::<M>());
+        if !held.as_ref().is_ok_and(Vec::is_empty) {
+            self.is_only_type::<M>(schema)?;
+        }
+        let writes = held.map_err(|why| why + other_target::<M>())?;
         let mut version = Some(schema.version());
         while let Some(this) = version {
             self.golden::<M>(this)?;
@@ -104,7 +127,29 @@ impl Lockfile {
                 .checked_sub(1)
                 .filter(|earlier| crate::version::Lineage::of::<M>().at(*earlier).is_some());
         }
-        Ok(())
+        for (file, text) in writes {
+            self.write(&file, &text)?;
+        }
+        self.made::<M>(schema)
+    }
+
+    /// Checks that a file which is about to change would then satisfy every test of this program.
+    fn is_only_type<M: Message>(&self, schema: &Schema) -> Result<(), String> {
+        let mut rivals = this_build::rivals(schema)?;
+        if rivals.iter().any(|path| path == M::PATH) {
+            return Err(format!("the schema of `{}` {UNSTABLE}", M::PATH));
+        }
+        if rivals.is_empty() {
+            return Ok(());
+        }
+        rivals.push(M::PATH.to_owned());
+        rivals.sort();
+        Err(format!(
+            "different types share {}: `{}`. Let one of them own it. Add `role = reader` to a narrower view of the message, and \
+             `schema = false` to a message that only a test uses",
+            self.at(&format!("v{}.json", schema.version())),
+            rivals.join("`, `")
+        ))
     }
 
     /// Checks that the message type can read what it writes. That can fail because some serde attributes apply only to
@@ -126,14 +171,14 @@ impl Lockfile {
         ))
     }
 
-    /// Compares the type with its schema file.
-    fn hold(&self, schema: &Schema, message: &MessageInfo) -> Result<(), String> {
+    /// Compares the type with its schema file. Only an accepted change returns any files to write.
+    fn hold(&self, schema: &Schema, message: &MessageInfo) -> Result<Writes, String> {
         let file = format!("v{}.json", schema.version());
         let title = schema.short.title();
         let Some(text) = self.read(&file)? else {
             round_trip::check(schema, message)?;
             if self.accept {
-                return self.write(&file, &schema.to_json());
+                return Ok(vec![(file, schema.to_json())]);
             }
             return Err(format!(
                 "message `{title}` ({schema}) has no schema yet: {} is missing; to write it and its sample, run \
@@ -154,8 +199,8 @@ impl Lockfile {
             round_trip::check_unchanged(schema, message, self.accept)?;
             // A file of an earlier release passes until the user accepts the current form.
             return match self.accept && older != schema.full() {
-                true => self.write(&file, &schema.to_json()),
-                false => Ok(()),
+                true => Ok(vec![(file, schema.to_json())]),
+                false => Ok(Vec::new()),
             };
         }
         round_trip::check(schema, message)?;
@@ -188,14 +233,16 @@ impl Lockfile {
         }
         self.hold_earlier(&newer)?;
         if self.accept {
+            let mut writes = Vec::new();
             if !older.fields_removed_in(&newer).is_empty() {
                 let last = self.earlier(newer.version)?.into_iter().max().unwrap_or(0);
-                self.write(
-                    &earlier(newer.version, last.saturating_add(1)),
-                    &older.to_json(),
-                )?;
+                writes.push((
+                    earlier(newer.version, last.saturating_add(1)),
+                    older.to_json(),
+                ));
             }
-            return self.write(&file, &schema.to_json());
+            writes.push((file, schema.to_json()));
+            return Ok(writes);
         }
         Err(format!(
             "{told}\nTo accept this, run `{COMMAND}`, and commit the file"
@@ -215,7 +262,8 @@ impl Lockfile {
             if !told.is_empty() {
                 return Err(format!(
                     "message `{}` ({newer}) is not compatible with {}, its schema before a field was removed:\n{told}\n\
-                     Give a new field a new name. If no message and no reader from that time is left, delete the file",
+                     Give a new field a new name. If no message and no reader from that time is left, delete the file, which \
+                     ends this comparison",
                     newer.title(),
                     self.at(&file)
                 ));
@@ -288,7 +336,10 @@ impl Lockfile {
 
     fn read(&self, name: &str) -> Result<Option<String>, String> {
         match file::read(self.folder.join(name)) {
-            Ok(text) => Ok(Some(text)),
+            Ok(text) => match outbox_contracts::merge_conflict(&text) {
+                Some(conflict) => Err(format!("{} can't be read: {conflict}", self.at(name))),
+                None => Ok(Some(text)),
+            },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(format!("{} can't be read: {error}", self.at(name))),
         }
@@ -299,6 +350,19 @@ impl Lockfile {
         written.map_err(|error| format!("{} can't be written: {error}", self.at(file)))?;
         eprintln!("wrote {}", self.at(file));
         Ok(())
+    }
+}
+
+/// Advice for a message outside the package's main crate. Other test programs may have types for the same file, which this one can't see.
+fn other_target<M: Message>() -> &'static str {
+    let package = std::env::var("CARGO_PKG_NAME")
+        .unwrap_or_default()
+        .replace('-', "_");
+    match M::PATH.split("::").next() == Some(&package) {
+        true => "",
+        false => {
+            "\nIf only a test uses this message, add `schema = false` to its attribute instead"
+        }
     }
 }
 

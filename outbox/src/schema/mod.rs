@@ -5,6 +5,7 @@ pub(crate) mod catalogue;
 pub(crate) mod common;
 pub(crate) mod contract;
 pub(crate) mod declare;
+mod defaults;
 mod describe;
 mod file;
 pub(crate) mod json_kind;
@@ -13,6 +14,8 @@ mod renames;
 mod round_trip;
 mod service;
 mod subject;
+mod subscribers;
+mod this_build;
 
 use std::fmt;
 
@@ -181,4 +184,10 @@ impl fmt::Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.short.fmt(f)
     }
+}
+
+/// Prints a warning from a test that may pass. The test harness would hide the output of `eprintln!`.
+fn warn(text: &str) {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stderr(), "warning: {text}");
 }

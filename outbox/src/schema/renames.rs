@@ -1,16 +1,10 @@
 //! Finds the schema folder that a renamed or removed topic has left behind. Its stored messages would never be delivered.
-//!
-//! A folder is left behind if no type has its topic. Each test knows only its own type, so where a folder looks suspicious, the test runs
-//! its program once more, in a mode in which every generated test only prints its topic.
 
-use std::{collections::BTreeSet, env, path::Path, process::Command, sync::OnceLock};
+use std::path::Path;
 
 use outbox_contracts::package::{self, TopicFolder};
 
-use super::{Schema, file};
-
-/// The variable that selects that mode, and the word before each printed topic.
-const LIST: &str = "OUTBOX_LIST_TOPICS";
+use super::{Schema, file, this_build};
 
 /// A file of this name says that the folder's type is in another build of the package.
 const KEEP: &str = "keep";
@@ -21,15 +15,6 @@ pub(super) struct Enum<'a> {
     pub(super) name: &'a str,
     /// The messages of the variants that a `#[cfg]` may have removed, separated by spaces.
     pub(super) conditional: &'a str,
-}
-
-/// Prints the topic and returns true, if another test has asked for that.
-pub(super) fn only_lists(topic: &str) -> bool {
-    let is_asked = env::var_os(LIST).is_some();
-    if is_asked {
-        println!("\n{LIST} {topic}");
-    }
-    is_asked
 }
 
 pub(super) fn check(
@@ -72,7 +57,7 @@ pub(super) fn check(
             };
             is_related && conditional.split(' ').all(|message| message != old_title)
         });
-        if (was_variant || is_new && old_title == title) && !topics_of_this_build()?.contains(old) {
+        if (was_variant || is_new && old_title == title) && !this_build::topics()?.contains(old) {
             let attribute = if of_enum.is_some() {
                 "outbox"
             } else {
@@ -84,7 +69,7 @@ pub(super) fn check(
                  To keep the topic, write `#[{attribute}(topic = \"{old}\")]` again. The name in Rust is free to change.\n  \
                  To rename it, keep and handle a copy with `#[{attribute}(topic = \"{old}\")]` until its messages are gone; see \
                  `outbox::docs::renaming`.\n  \
-                 To retire it, once none is stored or published: rm -r schemas/{old}\n  \
+                 To retire it, once none is stored or published, end this check: rm -r schemas/{old}\n  \
                  If its type is in another target or behind a `cfg`: touch schemas/{old}/{KEEP}"
             ));
         }
@@ -94,33 +79,4 @@ pub(super) fn check(
 
 fn prefix(topic: &str) -> Option<&str> {
     Some(topic.rsplit_once('.')?.0)
-}
-
-fn topics_of_this_build() -> Result<&'static BTreeSet<String>, String> {
-    static TOPICS: OnceLock<Result<BTreeSet<String>, String>> = OnceLock::new();
-    let list = || {
-        let arguments = ["outbox_schema_of_", "outbox_contract_of_", "--nocapture"];
-        let output = env::current_exe()
-            .and_then(|program| {
-                Command::new(program)
-                    .args(arguments)
-                    .env(LIST, "1")
-                    .output()
-            })
-            .map_err(|error| {
-                format!("the test program can't be run to list its topics: {error}")
-            })?;
-        if !output.status.success() {
-            return Err(format!(
-                "the test program failed to list its topics: {}",
-                output.status
-            ));
-        }
-        let printed = String::from_utf8_lossy(&output.stdout);
-        Ok(printed
-            .lines()
-            .filter_map(|line| Some(line.strip_prefix(LIST)?.trim().to_owned()))
-            .collect())
-    };
-    TOPICS.get_or_init(list).as_ref().map_err(Clone::clone)
 }

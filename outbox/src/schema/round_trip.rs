@@ -1,13 +1,14 @@
 //! The part of the schema test that compares a type's real output with its schema, and decodes that output again.
 
-use std::io::{self, Write as _};
-
 use super::Schema;
 use crate::message::MessageInfo;
 
 const UNREADABLE: &str = "serde must read and write a field in the one form that its schema names. Within a tagged or flattened type, it \
     reads neither 128-bit integers nor numbers as the keys of a map; use a string or a smaller integer, such as `milliseconds_i64` for \
     a timestamp of the crate `time`";
+
+const ARBITRARY_PRECISION: &str = "a crate in this build has enabled serde_json's feature `arbitrary_precision`, with which serde reads no \
+    float within a tagged, untagged or flattened type; `cargo tree -e features -i serde_json` shows which. Apart from that, ";
 
 const MISWRITTEN: &str = "name the written type with `#[schemars(with = \"…\")]`, or choose a form with `#[serde(with = \"…\")]`. Any \
     crate in the build can change the form by enabling a feature, such as rust_decimal's `serde-float`";
@@ -33,8 +34,11 @@ pub(super) fn check(schema: &Schema, message: &MessageInfo) -> Result<(), String
         "" => String::new(),
         paths => format!(" at `{paths}`"),
     };
+    // Only with that feature does serde_json keep a number that no float can hold.
+    let has_feature = advice == UNREADABLE && "1e999".parse::<serde_json::Value>().is_ok();
+    let cause = if has_feature { ARBITRARY_PRECISION } else { "" };
     Err(format!(
-        "message `{}` ({schema}) {fault}{place}: {advice}",
+        "message `{}` ({schema}) {fault}{place}: {cause}{advice}",
         schema.short.title()
     ))
 }
@@ -47,8 +51,7 @@ pub(super) fn check_unchanged(
 ) -> Result<(), String> {
     match check(schema, message) {
         Err(fault) if !accept => {
-            // The test harness would hide the output of `eprintln!`.
-            let _ = writeln!(io::stderr(), "warning: {fault}");
+            super::warn(&fault);
             Ok(())
         }
         checked => checked,

@@ -11,7 +11,7 @@ use outbox_contracts::{
 use super::{
     describe::{self, Form},
     file,
-    lockfile::{COMMAND, is_accepting, save},
+    lockfile::{COMMAND, UNSTABLE, is_accepting, save},
 };
 use crate::{
     Router,
@@ -170,17 +170,26 @@ impl Service {
             {
                 return Ok(());
             }
-            Ok(Ok(_)) => "does not match this build",
+            Ok(Ok(saved)) => {
+                for warning in super::subscribers::renames(&saved.service, &present.service) {
+                    super::warn(&warning);
+                }
+                "does not match this build"
+            }
+            Ok(Err(why)) if why.contains(outbox_contracts::MERGE_CONFLICT) => {
+                return Err(format!("can't be read: {why}"));
+            }
             // The path may be a mistake, and the file something else.
             Ok(Err(why)) => {
                 return Err(format!(
-                    "can't be read: {why}. To replace the file, delete it and run `{COMMAND}`"
+                    "can't be read: {why}. To replace the file, delete it and run `{COMMAND}`; a renamed subscriber then goes unnoticed"
                 ));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => "is missing",
             Err(error) => return Err(format!("can't be read: {error}")),
         };
         match accept {
+            true if self.to_json() != text => Err(UNSTABLE.to_owned()),
             true => save(path, &text).map_err(|error| format!("can't be written: {error}")),
             false => Err(format!(
                 "{state}; to write it, run `{COMMAND}`, and commit it"

@@ -33,6 +33,7 @@ impl Schema {
                 paths.insert(place.path.clone());
             }
         }
+        paths.extend(of_unreadable_fractions(&places, subject));
         innermost(&paths)
     }
 
@@ -71,6 +72,7 @@ fn of_unreadable_kinds(places: &[Place], subject: &dyn Subject) -> BTreeSet<Stri
     let has_symptom = |place: &Place, payload: &Value| {
         let symptoms: &[&str] = match type_of(&place.schema) {
             Some("integer") => &["128 is not supported", "invalid type: integer"],
+            Some("number") => &["invalid type: map, expected f"],
             Some("string") => &["invalid type: string"],
             Some("boolean") => &["invalid type: boolean"],
             Some("array") => &["invalid type: sequence"],
@@ -99,6 +101,49 @@ fn of_unreadable_kinds(places: &[Place], subject: &dyn Subject) -> BTreeSet<Stri
         suspects.partition(|place| has_symptom(place, &place.alone()));
     let named = if certain.is_empty() { others } else { certain };
     named.iter().map(|place| place.path.clone()).collect()
+}
+
+/// Finds the floats that the type reads only as whole numbers, and then writes in a form that it refuses. An untagged enum does not say
+/// why it refuses a payload, so it has no symptom.
+fn of_unreadable_fractions(places: &[Place], subject: &dyn Subject) -> Vec<String> {
+    let is_unreadable = |place: &&Place| {
+        let whole = without_fractions(&place.payload);
+        let written = subject.rewrite(&whole);
+        let Some(value) = written
+            .as_ref()
+            .and_then(|written| written.pointer(&place.pointer))
+        else {
+            return false;
+        };
+        let with_whole_neighbours = Place {
+            payload: whole,
+            ..(*place).clone()
+        };
+        subject
+            .decode(&with_whole_neighbours.with(value.clone()))
+            .is_err()
+    };
+    let refused = places
+        .iter()
+        .filter(|place| !place.is_decoded && type_of(&place.schema) == Some("number"));
+    refused
+        .filter(is_unreadable)
+        .map(|place| place.path.clone())
+        .collect()
+}
+
+fn without_fractions(value: &Value) -> Value {
+    match value {
+        Value::Number(number) if number.is_f64() => json!(1),
+        Value::Array(items) => items.iter().map(without_fractions).collect(),
+        Value::Object(fields) => Value::Object(
+            fields
+                .iter()
+                .map(|(name, field)| (name.clone(), without_fractions(field)))
+                .collect(),
+        ),
+        other => other.clone(),
+    }
 }
 
 fn is_scalar(place: &Place) -> bool {
