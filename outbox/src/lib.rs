@@ -1,10 +1,10 @@
-// The front page is the README, which is next to this crate in the repository and inside it in the package. On a code host, its
+// The front page is a copy of the README, because a vendored crate has only its own folder. On a code host, the README's
 // links point to files. The definitions included before it point to modules, and the first definition of a link wins.
 #![cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
 // The README's example needs SQLite to compile.
 #![cfg_attr(
     any(not(doctest), feature = "sqlite"),
-    doc = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/", env!("CARGO_PKG_README")))
+    doc = include_str!("docs/readme.md")
 )]
 #![cfg_attr(
     not(any(feature = "mysql", feature = "postgres", feature = "sqlite")),
