@@ -68,7 +68,7 @@ impl Language {
         let is_unsafe = |c: char| {
             c.is_control()
                 || c.is_whitespace()
-                || matches!(c, '\u{200b}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+                || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
         };
         let lines = text.trim().lines().map(|line| line.replace(is_unsafe, " "));
         // Type checkers and linters take orders from comments.
