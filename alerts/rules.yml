@@ -1,4 +1,5 @@
 # Prometheus alerting rules for an outbox. See `outbox/docs/operate/observability.md` for how to export the gauges.
+# Give each outbox a `job` of its own.
 groups:
   - name: outbox
     rules:
@@ -87,11 +88,25 @@ groups:
           summary: "The source {{ $labels.source }} refuses webhooks, and accepts none"
           next: "Search the relay's log for `a webhook was refused`. Fix the cause, and have the sender redeliver; GitHub never retries."
 
+      # The gauge is 0 without a relay, NaN if its exporter cannot read the database, and missing if the exporter is gone.
       - alert: OutboxNoRelay
-        expr: max by (job) (outbox_relays) == 0 or absent(outbox_relays)
+        expr: >-
+          min by (job) (outbox_relays) == 0
+          or (max by (job) (last_over_time(outbox_relays[1d])) unless max by (job) (outbox_relays) > 0)
+          or absent_over_time(outbox_relays[1d])
         for: 2m
         labels:
           severity: critical
         annotations:
           summary: "No relay is running, so no messages are being delivered"
-          next: "Run `outbox stats`. If it lists no relay, check the relay's process and its log. No messages are lost."
+          next: "Run `outbox stats`. If it lists no relay, check the relay's process and its log. If it does, check the exporter."
+
+      # All other rules are blind while an exporter repeats old values.
+      - alert: OutboxStatsStale
+        expr: max by (job, instance) (changes(outbox_stats_timestamp_seconds[5m])) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The outbox's gauges are no longer updated, so delivery may have stopped unnoticed"
+          next: "Check the job that exports the gauges, and whether it can log in to the database."

@@ -8,7 +8,7 @@ use outbox::{
     testing::Kit,
 };
 use outbox_tests::{
-    Call, Db, Gate, Recorder, eventually, on_every_database,
+    Call, Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{OTHER_TASKS, TASKS, Task},
     relay,
     wait::{HARDLY_EVER, LONG, millis, secs},
@@ -38,6 +38,8 @@ on_every_database![
     a_failing_source_raises_an_alert,
     #[ignore = "needs promtool; run scripts/test"]
     a_missing_relay_raises_an_alert,
+    #[ignore = "needs promtool; run scripts/test"]
+    each_way_in_which_delivery_stops_raises_an_alert_for_one_outbox_of_two,
 ];
 
 /// The simulated interval between scrapes, in seconds.
@@ -323,6 +325,75 @@ async fn a_missing_relay_raises_an_alert(db: Db) {
     // An unreachable database, which yields no metrics, also fires the alert.
     let nothing = vec![String::new(); 7];
     assert_fired(&nothing, Some(("OutboxNoRelay", json!({}), summary)));
+}
+
+/// Asserts that this alert is the only one that fires at the end, while a second outbox stays healthy. That one has these labels.
+fn assert_fires_beside(healthy: &[String], labels: &str, scrapes: &[String], alert: &str) {
+    let mut all = series(scrapes);
+    for mut series in series(healthy) {
+        series["series"] = series["series"]
+            .as_str()
+            .expect("a name")
+            .replace("job=\"shop\"", labels)
+            .into();
+        all.push(series);
+    }
+    let fired = json!({
+        "expr": "group by (alertname, job) (ALERTS{alertstate=\"firing\"})",
+        "eval_time": format!("{}s", INTERVAL * (scrapes.len() as u64 - 1)),
+        "exp_samples": [{"labels": format!("{{alertname=\"{alert}\", job=\"shop\"}}"), "value": 1}],
+    });
+    let test = json!({"interval": format!("{INTERVAL}s"), "input_series": all, "promql_expr_test": [fired]});
+    promtool(
+        "test",
+        &json!({"rule_files": [alerts("rules.yml")], "evaluation_interval": "30s", "tests": [test]}),
+    );
+}
+
+async fn each_way_in_which_delivery_stops_raises_an_alert_for_one_outbox_of_two(db: Db) {
+    const OTHER_JOB: &str = "job=\"billing\"";
+    const OTHER_HOST: &str = "job=\"shop\",instance=\"other\"";
+    let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
+    at_work(&db).await;
+    let healthy = scraped(&db, 10).await;
+    relay.shutdown().await.expect("stops");
+    let after = |rest: Vec<String>| [&healthy[..2], &rest].concat();
+    let (no_relay, stale) = (
+        after(scraped(&db, 8).await),
+        after(vec![healthy[1].clone(); 8]),
+    );
+    for labels in [OTHER_JOB, OTHER_HOST] {
+        assert_fires_beside(&healthy, labels, &no_relay, "OutboxNoRelay");
+        assert_fires_beside(&healthy, labels, &stale, "OutboxStatsStale");
+    }
+    assert_fires_beside(
+        &healthy,
+        OTHER_JOB,
+        &after(vec![String::new(); 8]),
+        "OutboxNoRelay",
+    );
+
+    // A process that exports the library's gauges can no longer read the database, as after a lost login.
+    let gauges = outbox_tests::metrics_recorder::recorded(move || async move {
+        let db = db.reopened().await;
+        each!(db, pool => {
+            db.outbox().stats(pool).await.expect("counts");
+            pool.close().await;
+            db.outbox().stats(pool).await.expect_err("cannot connect");
+        });
+    })
+    .await;
+    let unreadable = String::from_iter(
+        gauges
+            .iter()
+            .map(|(name, value)| format!("{name} {value}\n")),
+    );
+    assert_fires_beside(
+        &healthy,
+        OTHER_JOB,
+        &after(vec![unreadable; 4]),
+        "OutboxNoRelay",
+    );
 }
 
 /// A source that reports this gap, and fails if it has none.
