@@ -144,7 +144,7 @@ page!(web_actions, "operate/web-actions.md", needs [], api
 page!(cli, "operate/cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
 page!(privileges, "operate/privileges.md", needs [], api
     "[`Outbox::grant_script`](crate::Outbox::grant_script), [`Outbox::doctor`](crate::Outbox::doctor)");
-page!(observability, "operate/observability.md", needs ["postgres"], api
+page!(observability, "operate/observability.md", needs ["opentelemetry", "postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Relay::health`](crate::Relay::health), \
      [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter)");
 page!(troubleshooting, "operate/troubleshooting.md", needs [], api

@@ -485,6 +485,15 @@ impl fmt::Display for Error {
             Kind::Database { .. } | Kind::Driver { .. } if self.is_schema_mismatch() => {
                 "if your outbox has another table, call `set_default` on it at the start of `main`; otherwise, run `outbox::migrate(&pool)` first"
             }
+            Kind::Database {
+                doing: "publishing",
+                ..
+            } if crate::store::is_forbidden(self) => GRANTS,
+            Kind::Driver {
+                doing: "publishing",
+                source,
+                ..
+            } if source.to_string().contains(" denied ") => GRANTS,
             Kind::Database { source, .. } if crate::store::is_stale_statement(source) => {
                 "if you connect through a pooler such as PgBouncer, configure the outbox with \
                  `Outbox::builder().transaction_pooling(true)`"
@@ -500,6 +509,9 @@ impl fmt::Display for Error {
         write!(f, "{kind}; {hint}")
     }
 }
+
+const GRANTS: &str =
+    "`outbox grants application --to ROLE` prints the privileges that a publisher needs";
 
 /// Removes the " at line 1371" that sqlx appends to Postgres errors. It refers to the server's C source, not to the user's code.
 pub(crate) fn without_line(text: &str) -> &str {

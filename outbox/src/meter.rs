@@ -14,6 +14,14 @@ pub(crate) fn published(topic: &'static str) {
     metrics::counter!("outbox_published_total", "topic" => topic).increment(1);
 }
 
+/// Registers a topic's counters at zero. If a series began at 1, Prometheus would not count that first event.
+pub(crate) fn serves(topic: &'static str) {
+    #[cfg(feature = "metrics")]
+    for counter in ["outbox_dead_total", "outbox_retried_total"] {
+        metrics::counter!(counter, "topic" => topic).increment(0);
+    }
+}
+
 /// Records the time from when a message was due to the start of its handler.
 pub(crate) fn started(topic: &'static str, late: impl FnOnce() -> Duration) {
     #[cfg(feature = "metrics")]
@@ -163,6 +171,12 @@ pub(crate) fn backlog(stats: &Stats, place: &str) {
     backlog::set(stats, place);
 }
 
+/// Records that the statistics could not be read, so that the last number of relays does not pass for the current one.
+pub(crate) fn backlog_unknown() {
+    #[cfg(feature = "metrics")]
+    metrics::gauge!("outbox_relays").set(f64::NAN);
+}
+
 /// Registers the descriptions of the metrics. The recorder must already be installed.
 pub(crate) fn describe() {
     #[cfg(feature = "metrics")]
@@ -258,6 +272,11 @@ pub(crate) fn describe() {
         let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
         describe_gauge!("outbox_unrouted", unrouted);
         describe_gauge!("outbox_relays", "live relays at the last `Outbox::stats`");
+        describe_gauge!(
+            "outbox_stats_timestamp_seconds",
+            Unit::Seconds,
+            "Unix time of the last `Outbox::stats`"
+        );
         let handling = "how long handlers ran";
         describe_histogram!("outbox_handler_seconds", Unit::Seconds, handling);
         let late = "time from when a message was due to the start of its handler";
@@ -300,6 +319,8 @@ mod backlog {
 
     pub(super) fn set(stats: &Stats, place: &str) {
         gauge!("outbox_relays").set(float(stats.relays.len() as u64));
+        gauge!("outbox_stats_timestamp_seconds")
+            .set(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64());
         for route in &stats.routes {
             Figures::of(route).set(&route.topic, route.version);
         }

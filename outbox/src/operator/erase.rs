@@ -41,7 +41,8 @@ pub struct Erased {
     pub notes: u64,
     /// The number of journal entries that were erased.
     pub journal: u64,
-    /// The ids of the messages that were not erased because they are pending or in flight.
+    /// The ids of the messages that were not erased because they are pending or in flight. If there are any, call `erase` again once
+    /// they are settled, because they may then be kept or dead-lettered with their contents.
     pub left: Vec<Uuid>,
 }
 

@@ -42,7 +42,7 @@ impl Outbox {
 fn inventory(store: &dyn Store) -> BoxFuture<'_, Result<Inventory, Error>> {
     Box::pin(async move {
         store.check_access(Uses::default()).await?;
-        store::compatible(&store.versions().await?)?;
+        store::check_format(&*store).await?;
         let admin = store.admin();
         let stored = admin
             .stored_versions()

@@ -69,7 +69,19 @@ impl Outbox {
     /// * [`Error::is_retryable`] if a lock was not granted within 10 s or, on Postgres, an older transaction stayed open that long.
     /// * [`Error::is_connection`] if the database is unreachable.
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
-        store::reach(self.prepared(), pool)?.migrate().await
+        let store = store::reach(self.prepared(), pool)?;
+        match store.migrate().await {
+            // The names may be taken by the outbox's own tables.
+            Err(error)
+                if error.is_config() && store.versions().await.is_ok_and(|it| it.is_empty()) =>
+            {
+                let cause = Box::pin(store.admin().has_empty_history()).await;
+                Err(cause
+                    .filter(|_| error.to_string().contains("already exists"))
+                    .unwrap_or(error))
+            }
+            migrated => migrated,
+        }
     }
 
     /// Returns whether the tables are in the transition that follows an upgrade; see [`end_transition`](Self::end_transition).
@@ -88,7 +100,7 @@ impl Outbox {
     /// [`Error::is_schema_mismatch`] if this build can't use the tables. [`Error::is_connection`] if the database is unreachable.
     pub async fn is_in_transition(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
         let store = store::reach(self.prepared(), pool)?;
-        store::compatible(&store.versions().await?)?;
+        store::check_format(&*store).await?;
         let is_in_transition = store.admin().is_in_transition().await;
         is_in_transition.context("reading the outbox's settings")
     }
@@ -347,7 +359,7 @@ impl Outbox {
     pub async fn check(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
         store.check_access(Uses::default()).await?;
-        store::compatible(&store.versions().await?)
+        store::check_format(&*store).await
     }
 
     /// Checks that no table has been dropped since its migration, for example by an ORM. [`check`](Self::check) and
@@ -366,8 +378,15 @@ impl Outbox {
     /// that only to an account that may read the table.
     pub async fn check_tables(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
-        store::compatible(&store.versions().await?)?;
-        none_missing(&store.tables().await?)
+        store::check_format(&*store).await?;
+        none_missing(&store.tables().await?)?;
+        match store.missing_indexes().await? {
+            Some(missing) => Err(Error::schema(format!(
+                "{}; `outbox doctor` prints the repair",
+                missing.problem
+            ))),
+            None => Ok(()),
+        }
     }
 }
 

@@ -104,6 +104,24 @@ impl Stats {
     /// ```
     #[must_use]
     pub fn topics(&self) -> Vec<TopicStatus<'_>> {
+        self.listed(|name| name)
+    }
+
+    /// Like [`topics`](Self::topics), with one entry for each handler: the copies for an unnamed handler, `topic@`, count towards `topic`.
+    ///
+    /// ```no_run
+    /// # fn example(stats: &outbox::Stats) {
+    /// for handler in stats.handlers() {
+    ///     println!("{}: {} dead", handler.name, handler.dead);
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn handlers(&self) -> Vec<TopicStatus<'_>> {
+        self.listed(|name| name.strip_suffix('@').unwrap_or(name))
+    }
+
+    fn listed(&self, name_of: fn(&str) -> &str) -> Vec<TopicStatus<'_>> {
         let mut topics = VecMap::new();
         let served = self.relays.iter().flat_map(|relay| &relay.routes);
         // The copies for an unnamed handler, `topic@`, are listed only while there are some.
@@ -111,12 +129,11 @@ impl Stats {
             .map(|(name, _)| name)
             .filter(|name| !name.ends_with('@'));
         for name in served.chain(self.paused.iter().map(|paused| &paused.topic)) {
-            topics
-                .entry(&**name)
-                .or_insert_with(|| TopicStatus::new(name));
+            let name = name_of(name);
+            topics.entry(name).or_insert_with(|| TopicStatus::new(name));
         }
         for route in &self.routes {
-            let name = &*route.topic;
+            let name = name_of(&route.topic);
             let topic = topics.entry(name).or_insert_with(|| TopicStatus::new(name));
             topic.due += route.due;
             topic.limit = self.limit;
@@ -144,10 +161,11 @@ impl Stats {
                 topic.oldest_ready = topic.oldest_ready.max(route.oldest_ready);
             }
             topic.running += route.processing;
-            topic.paused = pause_of(&self.paused, Queue::parse(name)).or(self.all_paused.as_ref());
+            topic.paused =
+                pause_of(&self.paused, Queue::parse(&route.topic)).or(self.all_paused.as_ref());
         }
         for paused in &self.paused {
-            if let Some(topic) = topics.get_mut(&*paused.topic) {
+            if let Some(topic) = topics.get_mut(name_of(&paused.topic)) {
                 topic.paused = Some(paused);
             }
         }

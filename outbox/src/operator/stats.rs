@@ -201,7 +201,16 @@ impl StatsQuery {
         self
     }
 
-    async fn ask(mut self) -> Result<Stats, Error> {
+    async fn ask(self) -> Result<Stats, Error> {
+        let sets_gauges = self.topic.is_none() && !self.is_quick;
+        let stats = self.read().await;
+        if stats.is_err() && sets_gauges {
+            meter::backlog_unknown();
+        }
+        stats
+    }
+
+    async fn read(mut self) -> Result<Stats, Error> {
         let reached = self.store?;
         let (store, topic) = (reached.admin(), self.topic.as_deref());
         let mut counts = store

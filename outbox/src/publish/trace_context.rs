@@ -11,6 +11,8 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
+
 /// Adds the context of the current span to the headers, without overwriting any that the publisher set.
 ///
 /// If the publisher set any trace header, no other trace header is added, because a `tracestate` is meaningless or wrong next to the
@@ -20,7 +22,10 @@ pub(crate) fn inject(headers: &mut BTreeMap<String, String>) {
     {
         use opentelemetry::{Context, trace::TraceContextExt as _};
         use tracing_opentelemetry::OpenTelemetrySpanExt as _;
-        let current = tracing::Span::current().context();
+        // The innermost span may not be exported, and a trace may have been begun without `tracing`.
+        let current = Some(tracing::Span::current().context())
+            .filter(has_trace)
+            .unwrap_or_else(Context::current);
         let injected = |context: &Context| {
             let mut injected = carrier::HeaderInjector::default();
             opentelemetry::global::get_text_map_propagator(|propagator| {
@@ -42,14 +47,60 @@ pub(crate) fn inject(headers: &mut BTreeMap<String, String>) {
     }
 }
 
+/// The publisher's context, if the delivery's span cannot carry it.
+#[derive(Default)]
+pub(crate) struct Unadopted(#[cfg(feature = "opentelemetry")] Option<opentelemetry::Context>);
+
+impl Unadopted {
+    /// Makes the context the current one while the handler runs, so that the handler's own spans join the trace.
+    pub(crate) fn around<T: 'static>(
+        self,
+        handler: BoxFuture<'static, T>,
+    ) -> BoxFuture<'static, T> {
+        #[cfg(feature = "opentelemetry")]
+        if let Some(context) = self.0 {
+            return Box::pin(opentelemetry::context::FutureExt::with_context(
+                handler, context,
+            ));
+        }
+        handler
+    }
+}
+
 /// Makes a delivery's span part of the trace in the headers, if they contain one.
-pub(crate) fn adopt(span: &tracing::Span, headers: &BTreeMap<String, String>) {
+pub(crate) fn adopt(span: &tracing::Span, headers: &BTreeMap<String, String>) -> Unadopted {
     #[cfg(feature = "opentelemetry")]
     if let Some(context) = published(headers) {
         use tracing_opentelemetry::OpenTelemetrySpanExt as _;
-        // This fails only if no OpenTelemetry layer sees the span.
-        let _ = span.set_parent(context);
+        // A filter may hide the span from the OpenTelemetry layer.
+        if span.set_parent(context.clone()).is_err() || !has_trace(&span.context()) {
+            return Unadopted(Some(context));
+        }
     }
+    Unadopted::default()
+}
+
+/// Warns once in a process if no trace can reach a handler.
+pub(crate) fn check_propagator() {
+    #[cfg(feature = "opentelemetry")]
+    {
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        if opentelemetry::global::get_text_map_propagator(|it| it.fields().next().is_none()) {
+            WARNED.call_once(|| {
+                tracing::warn!(
+                    "traces do not continue from a publisher to its handler, because `opentelemetry` 0.33 has no propagator; call its \
+                     `global::set_text_map_propagator`, with `tracing-opentelemetry` 0.34; for other versions, see \
+                     `outbox::docs::observability`"
+                );
+            });
+        }
+    }
+}
+
+#[cfg(feature = "opentelemetry")]
+fn has_trace(context: &opentelemetry::Context) -> bool {
+    use opentelemetry::trace::TraceContextExt as _;
+    context.span().span_context().is_valid()
 }
 
 /// Links the span of a batch to the trace in one message's headers, if they contain one.
@@ -65,12 +116,10 @@ pub(crate) fn link(span: &tracing::Span, headers: &BTreeMap<String, String>) {
 /// Extracts the publisher's context from the headers, if they contain one.
 #[cfg(feature = "opentelemetry")]
 fn published(headers: &BTreeMap<String, String>) -> Option<opentelemetry::Context> {
-    use opentelemetry::trace::TraceContextExt as _;
     let context = opentelemetry::global::get_text_map_propagator(|propagator| {
         propagator.extract(&carrier::Extracting(headers))
     });
-    let is_valid = context.span().span_context().is_valid();
-    is_valid.then_some(context)
+    Some(context).filter(has_trace)
 }
 
 #[cfg(feature = "opentelemetry")]

@@ -3,7 +3,7 @@
 pub(crate) use outbox_migrations::LATEST;
 use outbox_migrations::{Migration, Scripts};
 
-use super::Table;
+use super::{Store, Table};
 use crate::{Error, collect::CollectVec as _};
 
 /// The migration that stops the relays of earlier formats, and starts the transition for their publishers.
@@ -108,12 +108,24 @@ pub(super) fn is_due(history: &[Version], version: i32) -> bool {
     !is_applied(history, version) || (version == DECODE && decoded_too_early(history))
 }
 
+/// Like [`compatible`], but finds out why a history is empty.
+pub(crate) async fn check_history(store: &dyn Store, history: &[Version]) -> Result<(), Error> {
+    match history {
+        [] => Err(Box::pin(store.admin().not_installed()).await),
+        _ => compatible(history),
+    }
+}
+
+/// Checks that this build can use the store's tables.
+pub(crate) async fn check_format(store: &dyn Store) -> Result<(), Error> {
+    check_history(store, &store.versions().await?).await
+}
+
 /// Checks that this build can use tables with this migration history.
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     let Some(newest) = history.iter().max_by_key(|step| step.version) else {
         return Err(Error::schema(
-            "the outbox's tables are missing; if your outbox has another table, call `set_default` on it at the start of `main`; \
-             otherwise, run `outbox::migrate(&pool)` first",
+            "the outbox's tables are missing; run `outbox::migrate(&pool)` first",
         ));
     };
     let missing = complete_format(history) + 1;

@@ -133,7 +133,7 @@ pub(crate) use self::{
         OrderedRow, Restored, Restorer, Scan, Snapshot,
     },
     listed::ListedClaims,
-    migrate::{Version, compatible},
+    migrate::{Version, check_format, check_history, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
     pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
@@ -233,6 +233,16 @@ pub(crate) trait Store: Send + Sync {
         match self.catalog() {
             Some(catalog) => catalog.tables().await,
             None => Ok(Vec::new()),
+        }
+    }
+
+    /// Checks the indexes on which deduplication and claims depend.
+    async fn missing_indexes(&self) -> Result<Option<admin::installation::MissingIndexes>, Error> {
+        let missing = self.admin().missing_indexes().await;
+        match crate::error::Context::context(missing, "checking the outbox's indexes") {
+            // A deploy may check the tables on a replica, where the primary decides about the indexes anyway.
+            Err(error) if error.is_read_only() => Ok(None),
+            missing => missing,
         }
     }
 

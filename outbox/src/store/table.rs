@@ -1,5 +1,7 @@
 //! The name of the outbox table. It is validated once, and quoted wherever it is used.
 
+use std::fmt;
+
 use crate::Error;
 
 /// SQLite names the index of a primary key itself, with this prefix followed by the table's name.
@@ -26,6 +28,15 @@ impl Default for Table {
     }
 }
 
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.schema {
+            Some(schema) => write!(f, "{schema}.{}", self.name),
+            None => f.write_str(&self.name),
+        }
+    }
+}
+
 impl Table {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let (schema, name) = match text.split_once('.') {
@@ -40,6 +51,14 @@ impl Table {
             schema: schema.map(str::to_owned),
             name: name.to_owned(),
         })
+    }
+
+    /// How to call the `outbox` command for this table. A valid name needs no quotes in a shell.
+    pub(crate) fn command(&self) -> String {
+        match *self == Self::default() {
+            true => "outbox".to_owned(),
+            false => format!("outbox --table {self}"),
+        }
     }
 
     /// The schema's name, if it is not the database's default.

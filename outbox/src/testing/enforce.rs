@@ -64,7 +64,7 @@ pub async fn enforce_in<M: Announces>(
 ) -> Result<(), Error> {
     let rules = Json::from(M::outbox_rules()?).to_string();
     let store = store::reach(outbox.prepared(), pool)?;
-    store::compatible(&store.versions().await?)?;
+    store::check_format(&*store).await?;
     store.admin().enforce(&rules).await
 }
 

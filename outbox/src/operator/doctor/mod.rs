@@ -134,7 +134,7 @@ async fn examine_server(
     if !is_pooled {
         findings.extend(unencrypted(catalog).await?);
     }
-    findings.extend(examine_tables(catalog, roles).await?);
+    findings.extend(examine_tables(store, catalog, roles).await?);
     let exposures = catalog.exposures().await?;
     findings.extend(exposures.into_iter().map(privileges::exposed));
     // Behind a pooler, a relay's connections do not count against the server's limits.
@@ -146,7 +146,11 @@ async fn examine_server(
 }
 
 /// Checks the tables, and the connected role's access to them.
-async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Finding>, Error> {
+async fn examine_tables(
+    store: &dyn Store,
+    catalog: &dyn Catalog,
+    roles: &[Role],
+) -> Result<Vec<Finding>, Error> {
     let role = catalog.current_role(&Privilege::all()).await?;
     let review = Review {
         catalog,
@@ -175,7 +179,7 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
             true => catalog.applied_migrations().await?,
             false => Vec::new(),
         };
-        findings.extend(incompatible(&versions, &catalog.tables().await?));
+        findings.extend(damaged(store, &versions).await?);
     }
     findings.extend(converted(catalog.altered_tables().await?));
     match catalog.check_structure().await {
@@ -188,7 +192,7 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
 }
 
 async fn examine_file(store: &dyn Store) -> Result<Vec<Finding>, Error> {
-    if let Some(finding) = incompatible(&store.versions().await?, &store.tables().await?) {
+    if let Some(finding) = damaged(store, &store.versions().await?).await? {
         return Ok(vec![finding]);
     }
     // SQLite reports a read-only file only to a write. This one matches no row.
@@ -241,7 +245,7 @@ async fn unrouted(store: &dyn Store, roles: &[Role]) -> Result<Vec<Finding>, Err
     };
     Ok(found
         .iter()
-        .map(|it| Finding::warning("unrouted", it.to_string(), Unrouted::FIX))
+        .map(|it| Finding::warning("unrouted", it.to_string(), it.fix("outbox")))
         .collect())
 }
 
@@ -250,11 +254,15 @@ fn is_verdict(error: &Error) -> bool {
     matches!(error.kind(), Kind::Config(_))
 }
 
-fn incompatible(versions: &[Version], tables: &[(String, bool)]) -> Option<Finding> {
-    let error = store::compatible(versions)
-        .and_then(|()| super::migrate::none_missing(tables))
-        .err()?;
-    Some(Finding::of("tables", &error, "migrate the tables"))
+async fn damaged(store: &dyn Store, versions: &[Version]) -> Result<Option<Finding>, Error> {
+    let tables = store.tables().await?;
+    let checked = store::check_history(store, versions).await;
+    if let Err(error) = checked.and_then(|()| super::migrate::none_missing(&tables)) {
+        return Ok(Some(Finding::of("tables", &error, "migrate the tables")));
+    }
+    let fix = "have the owner run these statements one by one; if messages share a dedup key, first set it to NULL in all but one";
+    let missing = store.missing_indexes().await?;
+    Ok(missing.map(|it| Finding::error("tables", it.problem, fix).with_sql(it.repair)))
 }
 
 fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {

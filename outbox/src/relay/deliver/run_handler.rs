@@ -82,7 +82,7 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
         return End::Verdict(verdict);
     }
     let span = run.delivery_span(served, leased.row.id, leased.row.attempts);
-    trace_context::adopt(&span, &headers);
+    let trace = trace_context::adopt(&span, &headers);
     // A disabled span would still call into the `log` crate each time it is entered and exited.
     let entered = if span.is_disabled() {
         Span::none()
@@ -117,9 +117,15 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
             let _call = run
                 .tallies
                 .call(served.display_name, now, leased.delay(now - claimed_at));
-            called(run, handler, &leased.lease, served.timeout, &cancelled)
-                .instrument(entered)
-                .await
+            called(
+                run,
+                trace.around(handler),
+                &leased.lease,
+                served.timeout,
+                &cancelled,
+            )
+            .instrument(entered)
+            .await
         }
     };
     let failed = match ended {

@@ -2,6 +2,7 @@
 //!
 //! Any relay that serves one subscriber fans out for all of them, so that no service depends on another service's relay running.
 
+mod renames;
 pub(super) mod subscribed;
 
 use std::{

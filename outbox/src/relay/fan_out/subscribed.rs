@@ -7,6 +7,7 @@ use std::sync::{
 
 use tokio::sync::watch;
 
+use super::renames::{Deploy, Named};
 use crate::{
     Error,
     collect::CollectVec as _,
@@ -14,6 +15,7 @@ use crate::{
         connection::{Connection, with_session},
         ordered::group::gate::FRESH,
         setup::served::Served,
+        support::label,
     },
     router::AnyEntry,
     router::forwards::kept,
@@ -22,7 +24,7 @@ use crate::{
         route::{Queue, Route},
     },
     sorted::{SortShared as _, VecMap},
-    store::{LiveRelay, Recorded, ServedTopic, Subscription},
+    store::{LiveRelay, Recorded, ServedTopic, Subscription, Table},
 };
 
 /// The subscriptions of a relay's handlers.
@@ -40,6 +42,10 @@ pub(crate) struct Subscribed {
     /// A relay of many outboxes records its unnamed handlers only once an outbox has work for them. Named handlers, which register
     /// at once, must therefore assume that another service has one.
     assumes_unnamed: bool,
+    /// How to call the `outbox` command for the table.
+    command: String,
+    /// The relay's name, which all builds of a service share.
+    relay_name: Option<String>,
     /// The relay's topics that the database records as members of an order group, each with the group's name.
     grouped: OnceLock<VecMap<&'static str, &'static str>>,
 }
@@ -49,6 +55,8 @@ pub(crate) struct Subscribed {
 struct Handler {
     topic: &'static str,
     name: &'static str,
+    /// The name of the function or the sink.
+    function: &'static str,
     all_have_names: bool,
     is_ordered: bool,
     /// The order group of the message type, which is empty if it has none. `None` for a forward without a type, which follows the
@@ -62,7 +70,13 @@ struct Handler {
 
 impl Subscribed {
     /// Collects the subscriptions from a router's entries and the relay's unordered routes.
-    pub(crate) fn of(entries: &[AnyEntry], served: &[Served], has_many_outboxes: bool) -> Self {
+    pub(crate) fn of(
+        entries: &[AnyEntry],
+        served: &[Served],
+        has_many_outboxes: bool,
+        relay_name: Option<&str>,
+        table: &Table,
+    ) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
             let published = served.route.in_queue(Queue::published(served.topic));
@@ -75,6 +89,7 @@ impl Subscribed {
         let handlers = entries.iter().map(|entry| Handler {
             topic: entry.info.topic,
             name: entry.info.subscriber.unwrap_or_default(),
+            function: entry.info.name.rsplit(" => ").next().unwrap_or_default(),
             all_have_names: entry.info.all_have_names,
             is_ordered: entry.info.order != Order::None,
             group: entry.info.is_typed().then_some(entry.info.lineage.group),
@@ -89,6 +104,8 @@ impl Subscribed {
             unnamed,
             handlers,
             assumes_unnamed: has_many_outboxes,
+            command: table.command(),
+            relay_name: relay_name.map(label),
             ..Self::default()
         }
     }
@@ -200,7 +217,7 @@ impl Subscribed {
                 .iter()
                 .map(Handler::subscription)
                 .collect_vec();
-            return subscribe_all(connection, &wanted).await;
+            return self.subscribe_all(connection, &wanted).await;
         }
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
@@ -244,7 +261,8 @@ impl Subscribed {
                     topic,
                     group,
                     "this is the only topic of its order group, so it shares its order with no other; if the group's name is mistyped, correct it \
-                     and run `outbox ungroup {topic}`"
+                     and run `{} ungroup {topic}`",
+                    self.command
                 );
             }
         }
@@ -268,8 +286,9 @@ impl Subscribed {
             };
             return Err(Error::config(format!(
                 "topic `{topic}` is in the order group `{}`, but this relay's message type has {own}; write \
-                 `ordered(group = \"{0}\")`, or take the topic out of the group with `outbox ungroup {topic}`",
-                known.escape_debug()
+                 `ordered(group = \"{0}\")`, or take the topic out of the group with `{1} ungroup {topic}`",
+                known.escape_debug(),
+                self.command
             )));
         }
         Ok(())
@@ -303,7 +322,50 @@ impl Subscribed {
             .map(Handler::subscription)
             .collect_vec();
         wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
-        subscribe_all(connection, &wanted).await
+        self.subscribe_all(connection, &wanted).await
+    }
+
+    async fn subscribe_all(
+        &self,
+        connection: &mut Connection,
+        wanted: &[Subscription<'_>],
+    ) -> Result<(), Error> {
+        let joined = add_subscribers(connection, wanted).await?;
+        for queue in &joined {
+            tracing::info!(topic = queue.topic, subscriber = queue.name(), "subscribed");
+        }
+        if !joined.is_empty() {
+            // This only leads to warnings, so a failure does not stop the relay.
+            let _ = Box::pin(self.warn_about_renames(connection, &joined)).await;
+        }
+        Ok(())
+    }
+
+    async fn warn_about_renames(
+        &self,
+        connection: &mut Connection,
+        joined: &[Queue<String>],
+    ) -> Result<(), Error> {
+        let listed = with_session!(connection, "listing subscribers", |session| session
+            .subscribers())?;
+        let relays = with_session!(connection, "listing relays", |session| session
+            .live_relays())?;
+        let own = self.handlers.iter().map(|it| Named {
+            queue: Queue::of_subscriber(it.topic, it.name),
+            function: it.function,
+        });
+        let deploy = Deploy {
+            own: own.collect_vec(),
+            relay_name: self.relay_name.as_deref(),
+            listed: listed.iter().map(|it| it.queue()).collect_vec(),
+            relays: &relays,
+        };
+        for queue in joined {
+            for rename in deploy.renames(queue.borrowed()) {
+                tracing::warn!(topic = queue.topic, "{}", rename.warning(&self.command));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -329,25 +391,22 @@ impl Handler {
     }
 }
 
-async fn subscribe_all(
+/// Returns the queues of the subscribers that were missing.
+async fn add_subscribers(
     connection: &mut Connection,
     wanted: &[Subscription<'_>],
-) -> Result<(), Error> {
+) -> Result<Vec<Queue<String>>, Error> {
     if wanted.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut tries = 1;
-    let joined = loop {
+    loop {
         match with_session!(connection, "subscribing to a topic", |session| session
             .subscribe(wanted))
         {
             // The change can conflict with a concurrent unsubscribe.
             Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
-            joined => break joined?,
+            joined => return joined,
         }
-    };
-    for queue in joined {
-        tracing::info!(topic = queue.topic, subscriber = queue.name(), "subscribed");
     }
-    Ok(())
 }

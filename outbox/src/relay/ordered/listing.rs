@@ -50,7 +50,8 @@ impl LaneHolder<'_> {
             let blocked = match dead.count() {
                 0 => Ok(()),
                 keys => Err(format!(
-                    "dead letters block {keys} of its keys; `outbox keys {name}` lists them"
+                    "dead letters block {keys} of its keys; `{} keys {name}` lists them",
+                    self.run.setup.command()
                 )),
             };
             run.setup

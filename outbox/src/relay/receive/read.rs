@@ -245,8 +245,8 @@ impl<'r, 't> Reading<'r, 't> {
         );
         let trouble = (backlog.stuck >= options.max_stuck).then(|| {
             format!(
-                "{} of its messages are dead, blocked or unrouted; resolve them (see `outbox stats`), or raise `max_stuck`",
-                backlog.stuck
+                "{} of its messages are dead, blocked or unrouted; resolve them (see `{} stats`), or raise `max_stuck`",
+                backlog.stuck, self.run.setup.command()
             )
         });
         if trouble.is_some() || backlog.waiting >= options.max_backlog {

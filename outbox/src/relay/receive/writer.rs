@@ -323,7 +323,7 @@ impl<'t> Writer<'t> {
             (Novelty::Repeat, _) => "duplicate",
             (Novelty::Conflict, _) => {
                 self.warn(format!(
-                    "a record of `{topic}` has the id of a different record, and is kept as a dead letter; see `outbox dead reasons`"
+                    "a record of `{topic}` has the id of a different record, and is kept as a dead letter"
                 ));
                 "conflict"
             }

@@ -84,7 +84,7 @@ impl Rehearsal {
         let store = self.pool.reach(outbox.prepared())?;
         // Tables that row-level security hides would look empty, and pass.
         store.check_access(Uses::default()).await?;
-        store::compatible(&store.versions().await?)?;
+        store::check_format(&*store).await?;
 
         let readers = Readers::new(&self.entries, &outbox, &self.tenants);
         let mut tally = Tally::new(self.error_texts);

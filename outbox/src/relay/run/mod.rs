@@ -190,8 +190,37 @@ pub(super) fn spawn(
     mode: Mode,
     common: Common,
 ) -> JoinHandle<Result<Counts, Error>> {
-    match many {
-        None => spawn_boxed(Run::begin(setup, mode, common).1),
-        Some(builder) => spawn_boxed(many::run(setup, builder, mode, common)),
+    let table = setup.outbox.settings().table.to_string();
+    match (many, mode) {
+        (None, Mode::Serve) => {
+            spawn_boxed(logged(table, Box::pin(Run::begin(setup, mode, common).1)))
+        }
+        (None, Mode::Drain) => spawn_boxed(Run::begin(setup, mode, common).1),
+        (Some(builder), Mode::Serve) => spawn_boxed(logged(
+            table,
+            Box::pin(many::run(setup, builder, mode, common)),
+        )),
+        (Some(builder), Mode::Drain) => spawn_boxed(many::run(setup, builder, mode, common)),
     }
+}
+
+/// Logs the start and the end of a relay that serves. A drain is often repeated, and its caller gets the counts.
+async fn logged(
+    table: String,
+    run: futures_util::future::BoxFuture<'static, Result<Counts, Error>>,
+) -> Result<Counts, Error> {
+    tracing::info!(table, "relay started");
+    crate::publish::trace_context::check_propagator();
+    let result = run.await;
+    match &result {
+        Ok(counts) => tracing::info!(
+            table,
+            delivered = counts.delivered,
+            failed = counts.failed,
+            dead = counts.dead,
+            "relay stopped"
+        ),
+        Err(error) => tracing::warn!(table, "relay stopped: {error}"),
+    }
+    result
 }

@@ -44,7 +44,11 @@ impl Run {
         } = attempt;
         meter::retry(topic);
         self.tallies.failed(topic);
-        tracing::debug!(%id, topic, handler, attempt = number, error, ?delay, "attempt failed");
+        if self.setup.health_state.handlers.warns_of_attempt(topic) {
+            tracing::warn!(%id, topic, handler, attempt = number, error, ?delay, "attempt failed");
+        } else {
+            tracing::debug!(%id, topic, handler, attempt = number, error, ?delay, "attempt failed");
+        }
         self.setup.health_state.handlers.failed(attempt, error);
     }
 

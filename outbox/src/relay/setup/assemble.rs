@@ -91,6 +91,10 @@ impl AnyBuilder {
             Some(outboxes) => outboxes.check(setup.listeners.is_some() || setup.has_schedule())?,
         }
         meter::describe();
+        setup
+            .served
+            .iter()
+            .for_each(|it| meter::serves(it.display_name));
         Ok(Relay {
             setup: Arc::new(setup),
             many: self.config.outboxes.is_some().then(|| Arc::new(self)),
@@ -115,7 +119,13 @@ impl AnyBuilder {
                 served.extend(variants.map(|variant| version.of_variant(variant)));
             }
         }
-        let subscribed = Subscribed::of(&self.entries, &served, self.config.outboxes.is_some());
+        let subscribed = Subscribed::of(
+            &self.entries,
+            &served,
+            self.config.outboxes.is_some(),
+            self.name.as_deref(),
+            &outbox.settings().table,
+        );
         let unnamed = served.iter().filter(|served| !served.has_name());
         let unnamed = unnamed.map(Served::without_name).collect_vec();
         served.extend(unnamed);

@@ -25,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(in crate::relay) struct Environment {
     /// The relay's environment name. Without one, the relay skips the check.
     own: Option<String>,
+    /// How to call the `outbox` command for the table.
+    command: String,
     found: Mutex<Found>,
 }
 
@@ -45,6 +47,7 @@ impl Environment {
         own.as_deref().map(check_environment).transpose()?;
         Ok(Self {
             own,
+            command: outbox.settings().table.command(),
             found: Mutex::default(),
         })
     }
@@ -58,13 +61,14 @@ impl Environment {
         if at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return Ok(());
         }
-        let theirs = Box::pin(theirs(connection, own, at.is_none())).await?;
+        let theirs = Box::pin(theirs(connection, own, &self.command, at.is_none())).await?;
         let mut found = self.found();
         match theirs {
             Some(theirs) if theirs != *own => {
                 let why = format!(
                     "the tables belong to the environment {theirs:?}, and this relay to {own:?}, so they may be a copy; \
-                     to deliver their messages here, run `outbox adopt {own}`"
+                     to deliver their messages here, run `{} adopt {own}`",
+                    self.command
                 );
                 let since = found
                     .differs
@@ -106,6 +110,7 @@ impl Environment {
 async fn theirs(
     connection: &mut Connection,
     own: &str,
+    command: &str,
     is_first: bool,
 ) -> Result<Option<String>, Error> {
     if let Some(theirs) = read(connection).await? {
@@ -121,7 +126,7 @@ async fn theirs(
             if is_first {
                 tracing::warn!(
                     "could not assign the tables to the environment {own:?}, so a restored copy of them would deliver messages \
-                     too; have an operator run `outbox adopt {own}`: {error}"
+                     too; have an operator run `{command} adopt {own}`: {error}"
                 );
             }
             Ok(None)

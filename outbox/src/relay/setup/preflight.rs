@@ -44,7 +44,7 @@ async fn check(store: &dyn Store, connection: &mut Connection, uses: Uses) -> Re
         store::compatible(versions)?;
     }
     check_privileges(store, uses).await?;
-    store::compatible(&versions?)?;
+    store::check_history(store, &versions?).await?;
     Ok(is_available)
 }
 
@@ -75,6 +75,7 @@ impl Setup {
         let result = async {
             if check(&*self.store, &mut connection, self.uses()).await? {
                 self.subscribed.join(&mut connection).await?;
+                self.warn_about_indexes().await;
                 self.checked.store(true, Ordering::Relaxed);
             }
             Ok(())
@@ -82,6 +83,26 @@ impl Setup {
         .await;
         connection.close().await;
         result
+    }
+
+    async fn warn_about_indexes(&self) {
+        let checked = within(
+            self.config.store_timeout,
+            "checking the indexes",
+            self.store.missing_indexes(),
+        );
+        if let Ok(Some(missing)) = checked.await {
+            tracing::warn!(
+                "{}; `{} doctor` prints the repair",
+                missing.problem,
+                self.command()
+            );
+        }
+    }
+
+    /// How to call the `outbox` command for this relay's table.
+    pub(in crate::relay) fn command(&self) -> String {
+        self.outbox.settings().table.command()
     }
 
     /// Changes nothing. Returns false if the database is unreachable.
@@ -120,7 +141,7 @@ impl Setup {
             let versions = self.store.versions();
             let versions =
                 within(self.config.store_timeout, "checking the tables", versions).await?;
-            store::compatible(&versions)?;
+            store::check_history(&*self.store, &versions).await?;
             let privileges = Box::pin(check_privileges(&*self.store, self.uses()));
             within(self.config.store_timeout, "checking privileges", privileges).await?;
             Box::pin(self.subscribed.join(connection)).await?;

@@ -64,6 +64,8 @@ pub(in crate::relay) struct FailingState {
 struct Topics {
     streaks: VecMap<&'static str, Streak>,
     warned_at: VecMap<&'static str, Instant>,
+    /// When a single failed attempt was last logged as a warning.
+    attempt_warned_at: VecMap<&'static str, Instant>,
 }
 
 /// A period in which more of a topic's messages have failed than succeeded.
@@ -84,6 +86,18 @@ impl Streak {
 }
 
 impl FailingState {
+    /// Whether a failed attempt of this topic is logged as a warning now.
+    pub(in crate::relay) fn warns_of_attempt(&self, topic: &'static str) -> bool {
+        let warned_at = &mut self.topics().attempt_warned_at;
+        let warns = warned_at
+            .get(topic)
+            .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if warns {
+            warned_at.insert(topic, Instant::now());
+        }
+        warns
+    }
+
     pub(in crate::relay) fn failed(&self, attempt: Attempt, error: &str) {
         let Attempt {
             id,
@@ -93,7 +107,9 @@ impl FailingState {
         } = attempt;
         let now = Instant::now();
         let mut topics = self.topics();
-        let Topics { streaks, warned_at } = &mut *topics;
+        let Topics {
+            streaks, warned_at, ..
+        } = &mut *topics;
         let streak = streaks.entry(topic).or_insert_with(|| Streak {
             told: Failing {
                 topic,

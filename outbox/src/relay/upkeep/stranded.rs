@@ -142,7 +142,8 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
             false => Ok(()),
             true => Err(format!(
                 "the messages were published as ordered, but this relay's type for the topic is not `ordered`, and no other relay \
-                 serves them; add `ordered` to the type, or run `outbox unorder {queue}`"
+                 serves them; add `ordered` to the type, or run `{} unorder {queue}`",
+                setup.command()
             )),
         };
         if result.is_err() || !setup.health_state.is_well() {

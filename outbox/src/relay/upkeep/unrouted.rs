@@ -64,7 +64,13 @@ impl UnroutedWatch {
                     version,
                     messages,
                 } = &unrouted;
-                tracing::warn!(topic, version, messages, "{unrouted}; {}", Unrouted::FIX);
+                tracing::warn!(
+                    topic,
+                    version,
+                    messages,
+                    "{unrouted}; {}",
+                    unrouted.fix(&run.setup.command())
+                );
                 warn_at = now + REMINDER;
             }
             self.warnings.insert(name, warn_at);

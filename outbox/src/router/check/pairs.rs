@@ -176,12 +176,15 @@ impl ConstString {
                 .and("\": give each a name of its own");
         }
         let advice = self
-            .and("\nto have each of them called, name them: ")
+            .and("\nto have both called, name only the new one: ")
             .and_naming(first);
-        match first.is_forward() || second.is_forward() {
-            true => advice.and(" and ").and_naming(second),
+        let advice = match first.is_forward() || second.is_forward() {
+            true => advice.and(" or ").and_naming(second),
             false => advice,
-        }
+        };
+        advice.and(
+            "\nleave a deployed one as it is, because with a new name it handles messages twice",
+        )
     }
 
     /// Appends the syntax that sets the subscriber name of a handler or a forward.

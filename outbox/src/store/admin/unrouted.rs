@@ -29,8 +29,19 @@ impl Unrouted {
     /// A deploy can leave messages without a relay for this long.
     pub(crate) const GRACE: Duration = Duration::from_secs(180);
 
-    pub(crate) const FIX: &str = "list a handler or a forward of that topic and version in a router, and run its relay with the \
-        publisher's order, seal and tenants; to retire a topic instead, see `outbox::docs::renaming`";
+    /// `command` is how to call the `outbox` command for the table.
+    pub(crate) fn fix(&self, command: &str) -> String {
+        let topic = &self.topic;
+        if topic.contains('@') {
+            return format!(
+                "if that subscriber was removed, end its subscription with `{command} unsubscribe {topic}`, which deletes these copies; \
+                 if it was renamed, add `--to NAME`; start a relay for it only if it has yet to handle them"
+            );
+        }
+        "list a handler or a forward of that topic and version in a router, and run its relay; if one is running, compare its message \
+         type and its keys with the publisher's; to retire a topic, see `outbox::docs::renaming`"
+            .to_owned()
+    }
 }
 
 impl fmt::Display for Unrouted {

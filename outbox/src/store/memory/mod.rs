@@ -120,6 +120,12 @@ impl Store for MemoryStore {
         Ok((1..=LATEST).map(applied).collect())
     }
 
+    async fn missing_indexes(
+        &self,
+    ) -> Result<Option<super::admin::installation::MissingIndexes>, Error> {
+        Ok(None)
+    }
+
     async fn missing_privileges(&self, _: Uses) -> Result<Option<MissingPrivileges>, Error> {
         Ok(None)
     }

@@ -1,5 +1,6 @@
 //! Topics with several subscribers.
 
 mod amendments;
+mod second_handler;
 mod subscribers;
 mod subscriptions;
