@@ -77,7 +77,7 @@ pub(crate) struct Database {
     /// Database URL, without a password [env: OUTBOX_DATABASE_URL, DATABASE_URL]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) database: Option<String>,
-    /// Outbox table, as `table` or `schema.table` [default: outbox]
+    /// Outbox table, as `table` or `schema.table` [env: OUTBOX_TABLE] [default: outbox]
     #[arg(long, global = true, value_name = "TABLE")]
     pub(crate) table: Option<String>,
     /// Set this if the URL points to a transaction-mode pooler, such as PgBouncer
@@ -213,7 +213,12 @@ pub(crate) struct Which {
     #[arg(long, requires = "dedup_key")]
     pub(crate) topic: Option<String>,
     /// Dedup key that the message was published with
-    #[arg(long, value_name = "KEY", requires = "topic")]
+    #[arg(
+        long,
+        value_name = "KEY",
+        requires = "topic",
+        allow_hyphen_values = true
+    )]
     pub(crate) dedup_key: Option<String>,
 }
 
@@ -359,6 +364,7 @@ pub(crate) struct PassOver {
     /// Topic name
     pub(crate) topic: String,
     /// The blocked key
+    #[arg(allow_hyphen_values = true)]
     pub(crate) key: String,
 }
 

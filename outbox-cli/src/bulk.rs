@@ -14,6 +14,7 @@ use outbox::Bulk;
 use crate::{
     args::How,
     failure::Failure,
+    hint::with_options,
     show::{messages, print, tell},
 };
 
@@ -30,7 +31,7 @@ impl Verb {
     pub(crate) fn told(&self, count: u64) -> Result<(), Failure> {
         print(&format!("{} {}", messages(count), self.done))?;
         if let Some(next) = self.next {
-            tell(next);
+            tell(&with_options(next));
         }
         Ok(())
     }

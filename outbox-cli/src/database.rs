@@ -14,7 +14,6 @@ use crate::{
     args,
     credentials::PasswordSource,
     failure::{self, Failure},
-    show::word,
     url::{self, ENCODING, FORMS},
 };
 
@@ -37,8 +36,8 @@ pub(crate) struct Database {
     /// May contain a password.
     #[cfg(any(feature = "relay", feature = "web"))]
     pub(crate) url: String,
-    /// The outbox's table, if one was given.
-    table: Option<String>,
+    /// The name of the outbox's table.
+    pub(crate) table: String,
     /// The connection parameters parsed from the URL, for error messages.
     read: String,
 }
@@ -94,7 +93,7 @@ impl Database {
             is_pooled: args.pooler,
             #[cfg(any(feature = "relay", feature = "web"))]
             url,
-            table: args.table.clone(),
+            table: args.table.as_deref().unwrap_or("outbox").to_owned(),
         })
     }
 
@@ -199,18 +198,7 @@ impl Database {
 
     /// Checks that the tables exist and that this command supports their format.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
-        let checked = self.outbox.check(&self.handle).await;
-        match (checked, &self.table) {
-            (Ok(()), _) => Ok(()),
-            (Err(error), Some(table)) if failure::lacks_tables(&error) => {
-                let table = word(table);
-                Err(Failure::Failed(format!(
-                    "the outbox's tables are missing: check the spelling of `--table {table}`, or run \
-                     `outbox migrate --table {table}` first"
-                )))
-            }
-            (Err(error), _) => Err(error.into()),
-        }
+        Ok(self.outbox.check(&self.handle).await?)
     }
 }
 

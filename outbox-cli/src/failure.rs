@@ -9,7 +9,7 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use sqlx::postgres::PgDatabaseError;
 
-use crate::{secrets, show::safe};
+use crate::{hint::with_options, secrets, show::safe};
 
 /// Why a command ended early. Each variant has its own exit code.
 #[derive(Debug)]
@@ -88,11 +88,7 @@ impl From<outbox::Error> for Failure {
         if let Some(problem) = driver(&error).and_then(tls_problem) {
             return Self::Failed(problem);
         }
-        let mut text = error.to_string();
-        // The library's advice refers to its Rust API. Replace it with the command-line equivalent.
-        for (theirs, ours) in WORDS {
-            text = text.replace(theirs, ours);
-        }
+        let mut text = for_a_shell(&error.to_string());
         // The library also classifies a read-only SQLite file as a configuration error. That error comes from the driver, and is not a
         // usage error.
         let is_setting = error.is_config() && driver(&error).is_none();
@@ -108,8 +104,19 @@ impl From<outbox::Error> for Failure {
     }
 }
 
-/// Advice in the library's errors, and its equivalent for the command.
-pub(crate) const WORDS: [(&str, &str); 4] = [
+/// Replaces advice that refers to the library's Rust API with its equivalent for the command.
+pub(crate) fn for_a_shell(text: &str) -> String {
+    let replaced = WORDS.iter().fold(text.to_owned(), |text, (theirs, ours)| {
+        text.replace(theirs, ours)
+    });
+    with_options(&replaced)
+}
+
+const WORDS: [(&str, &str); 5] = [
+    (
+        "give its name to `OutboxBuilder::table`, and call `set_default` on the outbox at the start of `main`",
+        "pass its name as --table, or set OUTBOX_TABLE",
+    ),
     (
         "call `set_default` on it at the start of `main`",
         "pass --table",

@@ -9,6 +9,7 @@ mod credentials;
 mod database;
 mod failure;
 mod file;
+mod hint;
 #[cfg(feature = "relay")]
 mod relay;
 mod secrets;
@@ -26,10 +27,15 @@ use tokio::runtime::Builder;
 use crate::{args::Command, failure::Failure};
 
 fn main() -> ExitCode {
-    let args = match args::help::parse() {
+    let mut args = match args::help::parse() {
         Ok(args) => args,
         Err(error) => return failure::misread(&error),
     };
+    hint::repeat(&args.database);
+    let of_environment = std::env::var("OUTBOX_TABLE")
+        .ok()
+        .filter(|table| !table.is_empty());
+    args.database.table = args.database.table.or(of_environment);
     // Only a relay has enough work for several threads.
     let mut runtime = match args.command {
         Command::Relay(_) => Builder::new_multi_thread(),

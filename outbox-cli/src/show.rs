@@ -42,13 +42,19 @@ pub(crate) fn fitted_table(header: &[&str], rows: impl IntoIterator<Item = Vec<S
     with_bold_header(&fitted(columns(header, rows)))
 }
 
-/// Escapes a sentence, and wraps it to fit [`WIDTH`].
+/// Escapes a sentence, and wraps it to fit [`WIDTH`]. A command in backticks stays on one line if it fits.
 pub(crate) fn wrapped(text: &str) -> String {
-    let mut table = fitted(columns(&[&safe(text)], []));
+    const UNBREAKABLE: &str = "\u{e000}";
+    let unbreakable = |part: &str| match part.starts_with("outbox ") {
+        true => part.replace(' ', UNBREAKABLE),
+        false => part.to_owned(),
+    };
+    let text = Vec::from_iter(safe(text).split('`').map(unbreakable)).join("`");
+    let mut table = fitted(columns(&[&text], []));
     table
         .column_iter_mut()
         .for_each(|column| _ = column.set_padding((0, 0)));
-    table.trim_fmt() + "\n"
+    table.trim_fmt().replace(UNBREAKABLE, " ") + "\n"
 }
 
 fn columns(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Table {
@@ -139,10 +145,27 @@ pub(crate) fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
 /// Quotes a word for the shell if needed. Valid topics never need it, but plain SQL can insert any topic.
 pub(crate) fn word(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
-    if word.chars().all(plain) {
+    if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();
     }
-    safe(&format!("'{}'", word.replace('\'', "'\\''")))
+    if !word.contains(steers) {
+        return format!("'{}'", word.replace('\'', "'\\''"));
+    }
+    // Only this kind of quotes can express a control character without containing it.
+    let escape = |c: char| match steers(c) || matches!(c, '\'' | '\\') {
+        true => c
+            .to_string()
+            .bytes()
+            .map(|byte| format!("\\{byte:03o}"))
+            .collect(),
+        false => c.to_string(),
+    };
+    format!("$'{}'", word.chars().map(escape).collect::<String>())
+}
+
+/// The name under which people know a queue. An unnamed handler has its topic's name, also while it gets copies as `topic@`.
+pub(crate) fn handler(queue: &str) -> &str {
+    queue.strip_suffix('@').unwrap_or(queue)
 }
 
 /// Truncates a text to fit a table cell.
@@ -246,7 +269,9 @@ mod tests {
     fn words_are_quoted_for_the_shell() {
         assert_eq!(word("orders.placed"), "orders.placed");
         assert_eq!(word("x; rm -r ~"), "'x; rm -r ~'");
-        assert_eq!(word("a'b\u{1b}"), "'a'\\''b\\u{1b}'");
+        assert_eq!(word("a'b"), "'a'\\''b'");
+        assert_eq!(word("a'b\u{1b}"), "$'a\\047b\\033'");
+        assert_eq!(word(""), "''");
     }
 
     #[test]

@@ -40,7 +40,12 @@ impl App {
     /// Statistics in which this topic is counted up to the usual limit.
     pub(crate) async fn stats_of(&self, topic: &str) -> Result<Arc<Stats>, Error> {
         let all = self.stats().await?;
-        match all.limit != Some(COUNTED) && all.routes.iter().any(|route| route.topic == topic) {
+        match all.limit != Some(COUNTED)
+            && all
+                .routes
+                .iter()
+                .any(|route| crate::topics::is_handler_of(topic, &route.topic))
+        {
             true => Ok(Arc::new(
                 self.tables.stats(&self.outbox).topic(topic).await?,
             )),

@@ -36,7 +36,7 @@ impl Reasons {
     pub(crate) fn of_topic(&self, topic: &str) -> Self {
         let reasons = self.reasons.iter();
         let reasons: Vec<_> = reasons
-            .filter(|(reason, _)| reason.topic == topic)
+            .filter(|(reason, _)| crate::topics::is_handler_of(topic, &reason.topic))
             .cloned()
             .collect();
         Self {

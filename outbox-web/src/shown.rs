@@ -24,6 +24,8 @@ pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
 /// Renders a topic name, allowing a line break after each dot. Plain SQL can insert any text as a topic, so one that is longer than
 /// any valid topic is truncated.
 pub(crate) fn name(topic: &str) -> Markup {
+    // An unnamed handler has its topic's name, also while it gets copies.
+    let topic = topic.strip_suffix('@').unwrap_or(topic);
     if topic.len() > 255 {
         return beginning(topic, 255);
     }

@@ -21,3 +21,8 @@ pub(crate) fn topic_count(topic: &TopicStatus<'_>, rows: u64) -> Markup {
         false => number(rows),
     }
 }
+
+/// Whether the row with this name covers a queue. The row of a topic includes the copies for its unnamed handler, `topic@`.
+pub(crate) fn is_handler_of(name: &str, queue: &str) -> bool {
+    queue == name || queue.strip_suffix('@') == Some(name)
+}

@@ -25,7 +25,7 @@ pub(crate) struct Cancel {
     #[arg(long)]
     pub(crate) topic: Option<String>,
     /// Dedup key that the message was published with
-    #[arg(long, value_name = "KEY", requires = "topic", conflicts_with_all = ["include_delayed", "How"])]
+    #[arg(long, value_name = "KEY", requires = "topic", conflicts_with_all = ["include_delayed", "How"], allow_hyphen_values = true)]
     pub(crate) dedup_key: Option<String>,
     /// Delete the due, failing, postponed and blocked messages of the topic and its subscribers. Pause it first to stop deliveries
     #[arg(long, requires = "topic")]

@@ -31,7 +31,7 @@ pub(crate) struct Filter {
     #[arg(long)]
     pub(crate) topic: Option<String>,
     /// Only messages with this key
-    #[arg(long)]
+    #[arg(long, allow_hyphen_values = true)]
     pub(crate) key: Option<String>,
     /// Only messages whose last error contains TEXT
     #[arg(long, value_name = "TEXT")]

@@ -1,6 +1,9 @@
 //! Groups the commands in `outbox --help`. Clap itself has only one heading for them.
 
-use clap::{Command, CommandFactory as _, FromArgMatches as _};
+use clap::{
+    Command, CommandFactory as _, FromArgMatches as _,
+    error::{ContextKind, ContextValue},
+};
 
 use super::Args;
 
@@ -18,8 +21,29 @@ pub(super) const GROUPS: [(&str, &str); 8] = [
 /// Parses the arguments of this process.
 pub(crate) fn parse() -> Result<Args, clap::Error> {
     let mut command = Args::command().override_help(overview().render_help());
-    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    let matches = command
+        .try_get_matches_from_mut(std::env::args_os())
+        .map_err(with_usual_guesses)?;
     Args::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+}
+
+/// Clap suggests the most similar name, which for these words does something else.
+fn with_usual_guesses(mut error: clap::Error) -> clap::Error {
+    let meant = match error
+        .get(ContextKind::InvalidSubcommand)
+        .map(ToString::to_string)
+        .as_deref()
+    {
+        Some("redrive" | "retry" | "requeue") => "dead redrive",
+        Some("discard") => "dead discard",
+        Some("list") => "find",
+        _ => return error,
+    };
+    error.insert(
+        ContextKind::SuggestedSubcommand,
+        ContextValue::Strings(vec![meant.to_owned()]),
+    );
+    error
 }
 
 /// A copy of the command that only renders the help. Parsing with it would drop the list of commands from errors.

@@ -56,13 +56,13 @@ pub(crate) struct Find {
 #[group(multiple = false)]
 pub(crate) struct By {
     /// Only messages with this key
-    #[arg(long)]
+    #[arg(long, allow_hyphen_values = true)]
     pub(crate) key: Option<String>,
     /// Only messages with this correlation id
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     pub(crate) correlation_id: Option<String>,
     /// Dedup key that the message was published with
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub(crate) dedup_key: Option<String>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) struct Erase {
     #[arg(long)]
     pub(crate) topic: String,
     /// Key whose messages to erase
-    #[arg(long)]
+    #[arg(long, allow_hyphen_values = true)]
     pub(crate) key: String,
     /// Also discard pending messages, so that they are never delivered
     #[arg(long)]

@@ -7,6 +7,7 @@ use crate::{
     bulk::{self, Verb},
     database::{Database, Pool},
     failure::Failure,
+    hint::with_options,
     show::print,
 };
 
@@ -28,7 +29,7 @@ macro_rules! in_transaction {
             }
             Pool::Replicated(..) => {
                 let why = "this command does not support a URL with several hosts; use the URL of the primary";
-                return Err(Failure::Usage(why.to_owned()));
+                return Err(Failure::Usage(with_options(why)));
             }
             Pool::Sqlite(pool) => {
                 let mut $tx = pool.begin_with("BEGIN IMMEDIATE").await?;
@@ -59,7 +60,7 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
         }
         _ => GONE,
     };
-    Err(Failure::Nothing(why.to_owned()))
+    Err(Failure::Nothing(with_options(why)))
 }
 
 async fn cancel_all(database: &Database, topic: &str, args: &Cancel) -> Result<(), Failure> {
@@ -107,7 +108,7 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
         Rescheduling::Dead => "the message is a dead letter; use `outbox dead redrive` to retry it",
         _ => GONE,
     };
-    Err(Failure::Nothing(why.to_owned()))
+    Err(Failure::Nothing(with_options(why)))
 }
 
 const RESCHEDULED: &str = "the message is rescheduled";

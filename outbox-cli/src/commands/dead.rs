@@ -16,6 +16,7 @@ use crate::{
     bulk::{self, Verb},
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::print,
 };
 
@@ -159,10 +160,10 @@ async fn is_not(database: &Database, id: Uuid, expected: &str) -> Result<Failure
     Ok(match story::of(database, id).await? {
         None => story::unknown(id),
         Some(story) if story.id != id => Failure::Nothing(format!(
-            "message {id} has a copy for each subscriber, with an id of its own; run `outbox show {id}` to list the copies"
+            "message {id} has a copy for each subscriber, with an id of its own; run `{OUTBOX} show {id}` to list the copies"
         )),
         Some(story) => Failure::Nothing(format!(
-            "message {id} is not {expected} ({}); run `outbox show {id}` for details",
+            "message {id} is not {expected} ({}); run `{OUTBOX} show {id}` for details",
             story.standing
         )),
     })

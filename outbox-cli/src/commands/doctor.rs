@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     args::Doctor,
     database::{Database, Pool},
-    failure::{Failure, WORDS},
+    failure::{Failure, for_a_shell},
     show::{counted, print, print_json, safe, wrapped},
 };
 
@@ -24,9 +24,7 @@ pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Fai
     let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
     let mut findings = database.outbox.doctor(&database.handle, &roles).await?;
     for finding in &mut findings {
-        for (in_rust, in_a_shell) in WORDS {
-            finding.fix = finding.fix.replace(in_rust, in_a_shell);
-        }
+        finding.fix = for_a_shell(&finding.fix);
     }
     let is_ok = !findings.iter().any(|it| it.is_error || args.strict);
     let note = matches!(database.pool, Pool::Sqlite(_)).then_some(SQLITE_RULE);

@@ -22,7 +22,7 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
     let would_be = work(true).await?;
     let count = would_be.messages + would_be.discarded + would_be.notes + would_be.journal;
     if count == 0 {
-        left(&would_be.left);
+        left(&would_be.left, args.waiting);
         return Err(Failure::Nothing(
             "there is nothing to erase: no settled message of the topic has this key".to_owned(),
         ));
@@ -58,19 +58,26 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
         false => "erased",
     };
     print(&format!("{} {verb}", told.join(", ")))?;
-    left(&done.left);
+    left(&done.left, args.waiting);
     Ok(())
 }
 
 /// Lists the pending and in-flight messages, which were not erased.
-fn left(left: &[uuid::Uuid]) {
+fn left(left: &[uuid::Uuid], erases_waiting: bool) {
     if left.is_empty() {
         return;
     }
     let ids: Vec<_> = left.iter().take(20).map(ToString::to_string).collect();
     let more = if left.len() > ids.len() { " …" } else { "" };
+    let (state, other_way) = match erases_waiting {
+        true => ("in flight", ""),
+        false => (
+            "pending or in flight",
+            ", or add --waiting to discard pending messages",
+        ),
+    };
     tell(&format!(
-        "not erasing {} with this key (pending or in flight): {}{more}; add --waiting to discard pending messages",
+        "not erasing {} with this key ({state}): {}{more}; run this command again once they are settled{other_way}",
         messages(left.len() as u64),
         ids.join(" ")
     ));

@@ -9,7 +9,8 @@ use outbox::operator::TableChange;
 use crate::{
     args::Migrate,
     database::{Database, Pool},
-    failure::Failure,
+    failure::{Failure, lacks_tables},
+    hint::{OUTBOX, with_options},
     show::{print, safe, tell},
 };
 
@@ -45,9 +46,7 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
             checked => checked?,
         }
     } else {
-        outbox.migrate(&database.handle).await?;
-        outbox.check_tables(&database.handle).await?;
-        print("the tables are up to date")?;
+        apply(database).await?;
     }
     // These are only notes, and a role that can check the format may not be able to read the other tables.
     if outbox
@@ -55,14 +54,47 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
         .await
         .unwrap_or(false)
     {
-        print(
+        print(&with_options(
             "a transition is running, so publishers of older table formats still work; \
              once none is left, run `outbox migrate --end-transition`",
-        )?;
+        ))?;
     }
     match outbox.check_capture(&database.handle).await {
         Err(error) if error.is_config() => print(&error.to_string()),
         _ => Ok(()),
+    }
+}
+
+/// Migrates, and says what that has changed.
+async fn apply(database: &Database) -> Result<(), Failure> {
+    let (outbox, table) = (&database.outbox, &database.table);
+    let before = outbox.check(&database.handle).await.err();
+    outbox.migrate(&database.handle).await?;
+    match outbox.check_tables(&database.handle).await {
+        // A deploy that works without an index must not stop here.
+        Err(error) if error.to_string().contains(" lacks indexes") => {
+            tell(&format!("warning: {}", Failure::from(error).text()))
+        }
+        checked => checked?,
+    }
+    match before.filter(outbox::Error::is_schema_mismatch) {
+        None => print("the tables are up to date"),
+        Some(error) if lacks_tables(&error) => {
+            let text = error.to_string();
+            if let Some((others, _)) = text
+                .split_once(", but there is ")
+                .and_then(|(_, rest)| rest.split_once(';'))
+            {
+                tell(&format!(
+                    "warning: this is a further outbox beside {others}; to use an existing one, pass its name as --table"
+                ));
+            }
+            print(&format!("created the tables of the outbox `{table}`"))
+        }
+        Some(_) => print(&format!(
+            "upgraded the tables of the outbox `{table}` to table format {}",
+            latest(database)?
+        )),
     }
 }
 
@@ -80,7 +112,7 @@ async fn warn_about_setup(database: &Database) {
     {
         if finding.is_error && ["read_only", "open_tables"].contains(&finding.check) {
             tell(&format!(
-                "warning: {}; run `outbox doctor`",
+                "warning: {}; run `{OUTBOX} doctor`",
                 safe(&finding.problem)
             ));
         }

@@ -7,7 +7,8 @@ use crate::{
     args::{Keys, PassOver, Ungroup, Unorder},
     database::Database,
     failure::Failure,
-    show::{print, safe_json, short, table, tell, thousands, time, word},
+    hint::OUTBOX,
+    show::{handler, print, safe_json, short, table, tell, thousands, time, word},
 };
 
 /// The count of a key's waiting messages stops at this number.
@@ -34,9 +35,11 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
             word(&args.topic)
         ));
     }
-    let are_of_subscribers = keys.iter().any(|held_up| held_up.topic != args.topic);
+    let are_of_subscribers = keys
+        .iter()
+        .any(|held_up| handler(&held_up.topic) != handler(&args.topic));
     let rows = keys.iter().map(|held_up| {
-        let topic = are_of_subscribers.then(|| held_up.topic.clone());
+        let topic = are_of_subscribers.then(|| handler(&held_up.topic).to_owned());
         let row = [
             held_up.key.as_deref().map(short).unwrap_or_default(),
             held_up.blocker.state.to_string(),
@@ -69,12 +72,17 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
         .iter()
         .find(|key| key.blocker.state == BlockerState::Dead)
     {
-        Some(dead) => print(&format!(
-            "\nafter you fix the cause: outbox dead redrive {}\nto skip the message: outbox pass-over {} {}",
-            dead.blocker.id,
-            word(&dead.blocker.topic),
-            word(dead.key.as_deref().unwrap_or_default())
-        )),
+        Some(dead) => {
+            let key = dead.key.as_deref().unwrap_or_default();
+            // Otherwise a key such as `--help` would be taken for an option.
+            let separator = if key.starts_with('-') { " --" } else { "" };
+            print(&format!(
+                "\nafter you fix the cause: {OUTBOX} dead redrive {}\nto skip the message: {OUTBOX} pass-over{separator} {} {}",
+                dead.blocker.id,
+                word(&dead.blocker.topic),
+                word(key)
+            ))
+        }
         None => Ok(()),
     }
 }
@@ -128,7 +136,7 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
             "key {key} of {topic} is unblocked; the skipped message remains a dead letter"
         )),
         false => Err(Failure::Nothing(format!(
-            "key {key} of {topic} is not blocked by a dead letter; `outbox keys {topic}` lists the blocked keys"
+            "key {key} of {topic} is not blocked by a dead letter; `{OUTBOX} keys {topic}` lists the blocked keys"
         ))),
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     args::{Pause, Resume},
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{print, tell},
 };
 
@@ -13,20 +14,22 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
     let Some(topic) = &args.what.topic else {
         let paused = database.outbox.pause_all(&database.handle, reason).await;
         return match paused? {
-            true => print("all topics are paused; run `outbox resume --all` to resume them"),
-            false => Err(Failure::Nothing(
-                "all topics are already paused; `outbox stats` shows since when and why".to_owned(),
+            true => print(&format!(
+                "all topics are paused; run `{OUTBOX} resume --all` to resume them"
             )),
+            false => Err(Failure::Nothing(format!(
+                "all topics are already paused; `{OUTBOX} stats` shows since when and why"
+            ))),
         };
     };
     let paused = database.outbox.pause(&database.handle, topic, reason).await;
     if !paused? {
         return Err(Failure::Nothing(format!(
-            "{topic} is already paused; `outbox stats` shows since when and why"
+            "{topic} is already paused; `{OUTBOX} stats` shows since when and why"
         )));
     }
     print(&format!(
-        "{topic} is paused; run `outbox resume {topic}` to resume it"
+        "{topic} is paused; run `{OUTBOX} resume {topic}` to resume it"
     ))?;
     // The pause has taken effect, so a failed lookup of the topic must not fail the command.
     if let Ok(stats) = topics::stats(database).await
@@ -49,14 +52,14 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
     match (resumed, waits) {
         (true, false) => print(&format!("{topic} is resumed")),
         (true, true) => print(&format!(
-            "the pause of {topic} is removed, but all topics stay paused until you run `outbox resume --all`"
+            "the pause of {topic} is removed, but all topics stay paused until you run `{OUTBOX} resume --all`"
         )),
         (false, false) => Err(Failure::Nothing(format!(
             "{topic} was not paused; paused topics: {}",
             topics::paused(&stats?)
         ))),
         (false, true) => Err(Failure::Nothing(format!(
-            "{topic} was not paused by name, but all topics are paused; run `outbox resume --all` to resume them"
+            "{topic} was not paused by name, but all topics are paused; run `{OUTBOX} resume --all` to resume them"
         ))),
     }
 }

@@ -51,7 +51,7 @@ pub(super) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     let rows = found.messages.iter().map(|story| {
         vec![
             story.id.to_string(),
-            story.topic.clone(),
+            crate::show::handler(&story.topic).to_owned(),
             ago(story.created_at),
             cut(&story.standing.to_string(), 100),
         ]

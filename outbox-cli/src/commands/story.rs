@@ -11,9 +11,10 @@ use crate::{
     args,
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{
-        ago, counted, cut, print, print_json, safe, safe_json, short, table, tell, thousands, time,
-        word,
+        ago, counted, cut, handler, print, print_json, safe, safe_json, short, table, tell,
+        thousands, time, word,
     },
 };
 
@@ -84,7 +85,7 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     } = found?;
     if looked_at == 0 {
         return Err(Failure::Nothing(format!(
-            "topic {} has no messages; check the spelling, or run `outbox stats` to list the topics that have messages",
+            "topic {} has no messages; check the spelling, or run `{OUTBOX} stats` to list the topics that have messages",
             word(topic)
         )));
     }
@@ -157,7 +158,7 @@ fn for_people(story: &Story) -> String {
     facts.extend([
         (
             "topic",
-            format!("{}, version {}", story.topic, story.version),
+            format!("{}, version {}", handler(&story.topic), story.version),
         ),
         ("key", story.key.clone().unwrap_or_else(|| "-".to_owned())),
     ]);
@@ -188,7 +189,7 @@ fn for_people(story: &Story) -> String {
     if !story.copies.is_empty() {
         let rows = story.copies.iter().map(|copy| {
             vec![
-                copy.topic.clone(),
+                handler(&copy.topic).to_owned(),
                 copy.id.to_string(),
                 copy.attempts.to_string(),
                 cut(&copy.standing.to_string(), 100),
@@ -236,35 +237,39 @@ fn stands(standing: &Standing) -> String {
 fn next(story: &Story) -> Vec<String> {
     let (id, topic) = (story.id, word(&story.topic));
     let mut hints = match &story.standing {
-        Standing::Paused { .. } => vec![format!("to resume the topic: outbox resume {topic}")],
+        Standing::Paused { .. } => vec![format!("to resume the topic: {OUTBOX} resume {topic}")],
         Standing::Unavailable { until: None, .. } => vec![
             "the relay keeps trying; if the error names a wrong password, address or permission, correct that first".to_owned(),
+        ],
+        Standing::Unrouted if story.topic.contains('@') => vec![
+            format!("if this subscriber was removed, delete its copies: {OUTBOX} unsubscribe {topic}"),
+            "if it was renamed, add --to NAME; start a relay for it only if it has yet to handle the message".to_owned(),
         ],
         Standing::Unrouted => vec![format!(
             "start a relay that handles or forwards version {} of {topic}",
             story.version
         )],
         Standing::HeldUp { by, .. } | Standing::WaitingInGroup { by, .. } => vec![format!(
-            "to see the message that blocks it: outbox show {by}"
+            "to see the message that blocks it: {OUTBOX} show {by}"
         )],
         _ => Vec::new(),
     };
     let commands = [
         (
             MessageAction::RunNow,
-            format!("to make it due now: outbox reschedule {id} --now"),
+            format!("to make it due now: {OUTBOX} reschedule {id} --now"),
         ),
         (
             MessageAction::Cancel,
-            format!("to delete it: outbox cancel {id}"),
+            format!("to delete it: {OUTBOX} cancel {id}"),
         ),
         (
             MessageAction::Redrive,
-            format!("after you fix the cause: outbox dead redrive {id}"),
+            format!("after you fix the cause: {OUTBOX} dead redrive {id}"),
         ),
         (
             MessageAction::Discard,
-            format!("if you do not need it: outbox dead discard {id} --reason TEXT"),
+            format!("if you do not need it: {OUTBOX} dead discard {id} --reason TEXT"),
         ),
     ];
     for (action, command) in commands {

@@ -11,6 +11,7 @@ use crate::{
     bulk::{self, Verb},
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{messages, print, table, tell, word},
 };
 
@@ -83,7 +84,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     let subscriber = word(&args.subscriber);
     if !subscribers.iter().any(|listed| of_topic(&listed)) && !has_left(database, args).await? {
         return Err(Failure::Nothing(format!(
-            "no subscription matches {subscriber}; `outbox subscribers` lists the subscriptions"
+            "no subscription matches {subscriber}; `{OUTBOX} subscribers` lists the subscriptions"
         )));
     }
     let verb = match (args.all, &args.to) {

@@ -24,6 +24,13 @@ impl<'p> ConfigFile<'p> {
     pub(crate) fn read(path: &'p Path) -> Result<Self, Failure> {
         let text = file::read(path)
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
+        if let Some(line) = text.lines().position(|line| line.starts_with("<<<<<<< ")) {
+            return Err(Failure::Usage(format!(
+                "{}, line {}: resolve this merge conflict",
+                path.display(),
+                line + 1
+            )));
+        }
         let text = typography::repaired(&text).into_owned();
         Ok(Self { path, text })
     }

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{print, tell},
     signal::stopped,
 };
@@ -81,7 +82,7 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
     let due: u64 = routes.iter().map(|it| it.due).sum();
     if due > 0 {
         tell(&format!(
-            "at least {due} due messages remain; `outbox stats` shows why"
+            "at least {due} due messages remain; `{OUTBOX} stats` shows why"
         ));
     }
     match is_strict && due + postponed > 0 {

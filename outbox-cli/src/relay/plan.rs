@@ -8,7 +8,7 @@ use super::{
     config::{Config, Target},
     patterns::{Found, Patterns, split_queue},
 };
-use crate::{commands::topics, database::Database, failure::Failure, show::word};
+use crate::{commands::topics, database::Database, failure::Failure, hint::OUTBOX, show::word};
 
 /// The topics that a scan found in the database.
 pub(crate) struct Scan {
@@ -155,7 +155,7 @@ pub(crate) fn abandoned(config: &Config, stats: &Stats) -> BTreeSet<String> {
         (!config.patterns.target(topic)?.serves(subscriber)).then(|| {
             format!(
                 "messages are waiting for the subscriber {queue}, which no relay serves; if you removed or renamed it, run \
-                 `outbox unsubscribe {queue}`, with `--to NAME` to keep the messages"
+                 `{OUTBOX} unsubscribe {queue}`, with `--to NAME` to keep the messages"
             )
         })
     });

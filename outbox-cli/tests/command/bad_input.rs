@@ -203,7 +203,10 @@ async fn a_missing_custom_table_suggests_a_typo(db: Db) {
     ] {
         let ran = outbox(&db, args).await;
         let text = ran.fails(1);
-        let (spelling, migrate) = ("check the spelling of `--table outbx`", "`outbox migrate");
+        let (spelling, migrate) = (
+            "`outbx`, but there is one named `outbox`",
+            "`outbox --table outbx migrate`",
+        );
         let asked = text.find(spelling).zip(text.find(migrate));
         assert!(asked.is_some_and(|(first, then)| first < then), "{text}");
     }

@@ -103,7 +103,9 @@ impl Findings {
 
 async fn missing_and_outdated_tables_are_errors(db: Db) {
     let missing = examine(&db.url(), "--table other").await;
-    missing.are(&["error tables"]).mention("`outbox migrate`");
+    missing
+        .are(&["error tables"])
+        .mention("`outbox --table other migrate`");
     db.execute("DELETE FROM outbox_history WHERE version > 11")
         .await;
     examine(&db.url(), "").await.mention("format 11");

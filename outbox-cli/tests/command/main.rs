@@ -10,6 +10,7 @@ mod by_id;
 mod cancel_all;
 mod connecting;
 mod contracts;
+mod damaged;
 mod dead;
 #[cfg(feature = "brokers")]
 mod describe;
@@ -17,6 +18,7 @@ mod diagnosis;
 mod doctor;
 mod generate;
 mod grants;
+mod hints;
 mod install;
 mod journal;
 mod large_rows;
@@ -98,6 +100,7 @@ fn program(path: impl AsRef<OsStr>, args: &[&str]) -> Command {
         .args(args)
         .env_remove("OUTBOX_DATABASE_URL")
         .env_remove("DATABASE_URL")
+        .env_remove("OUTBOX_TABLE")
         .env_remove("MYSQL_PWD")
         .env("COLUMNS", "100")
         .stdin(Stdio::piped())
@@ -118,9 +121,16 @@ async fn run_with(mut command: Command, args: &[&str], input: impl AsRef<[u8]>) 
     Ran {
         line: args.join(" "),
         code: output.status.code().expect("an exit code"),
-        out: String::from_utf8(output.stdout).expect("UTF-8"),
-        err: String::from_utf8(output.stderr).expect("UTF-8"),
+        out: text(output.stdout),
+        err: text(output.stderr),
     }
+}
+
+/// Hints repeat the option `--pooler`, which is removed so that all databases can share the expected texts.
+fn text(output: Vec<u8>) -> String {
+    String::from_utf8(output)
+        .expect("UTF-8")
+        .replace("outbox --pooler ", "outbox ")
 }
 
 async fn outbox(db: &Db, args: &[&str]) -> Ran {

@@ -45,7 +45,7 @@ async fn an_empty_database_is_migrated(db: Db) {
     assert_shown("migrate_check_missing", check.shown());
     assert_eq!(
         outbox(&db, &["migrate"]).await.ok(),
-        "the tables are up to date\n"
+        "created the tables of the outbox `outbox`\n"
     );
     assert_eq!(
         outbox(&db, &["migrate", "--check"]).await.ok(),

@@ -38,8 +38,11 @@ async fn rates_and_causes_fit_100_columns() {
 
     let ran = outbox(&db, &["stats"]).await;
     let shown = ran.ok();
+    // A command stays on one line, so that it can be pasted.
     assert!(
-        shown.lines().all(|line| line.chars().count() <= 100),
+        shown
+            .lines()
+            .all(|line| line.chars().count() <= 100 || line.starts_with("  outbox ")),
         "{shown}"
     );
     let command = format!("outbox dead reasons --topic {long}\n");

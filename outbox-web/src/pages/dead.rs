@@ -139,7 +139,7 @@ fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
                             a href=(visit.links().to(&format!("messages/{}", letter.id))) {
                                 @match &letter.key {
                                     Some(key) => (beginning(key, 60)),
-                                    None => "no key",
+                                    None => code { (letter.id) },
                                 }
                             }
                             small { (name(&letter.topic)) }

@@ -34,7 +34,7 @@ pub(crate) async fn show(
     uri: Uri,
 ) -> Result<Markup, Failure> {
     let stats = app.stats().await?;
-    let topics = stats.topics();
+    let topics = stats.handlers();
     let query = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let part = query.text("name").trim();
     let matching: Vec<_> = topics

@@ -1,5 +1,7 @@
 //! The page of one topic: its traffic, flow, counts, blocked keys and dead letters, and the pause form.
 
+use std::collections::BTreeSet;
+
 use std::sync::Arc;
 
 use axum::{
@@ -10,7 +12,7 @@ use axum::{
 };
 use maud::{Markup, html};
 use outbox::{
-    HeldUpKey,
+    HeldUpKey, RouteStats,
     operator::{BlockerState, HeldUpPage, TopicStatus},
 };
 
@@ -41,7 +43,11 @@ pub(crate) async fn show(
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let name = fields.text("name");
     let stats = app.stats_of(name).await?;
-    let topics = stats.topics();
+    let topics = if name.ends_with('@') {
+        stats.topics()
+    } else {
+        stats.handlers()
+    };
     let topic = topics.iter().find(|topic| topic.name == name);
     let view = View::of(&fields);
     let history = app
@@ -131,15 +137,18 @@ fn counts(topic: &TopicStatus<'_>) -> Markup {
                 }
             }
             tbody {
-                @for route in &topic.versions {
+                @for version in BTreeSet::from_iter(topic.versions.iter().map(|route| route.version)) {
+                    // An unnamed handler has a second route for its copies.
+                    @let routes = || topic.versions.iter().copied().filter(move |route| route.version == version);
+                    @let sum = |of: fn(&RouteStats) -> u64| number(routes().map(of).sum());
                     tr {
-                        th scope="row" { (route.version) }
-                        td.number { (number(route.due)) }
-                        td.number { (number(route.delayed)) }
-                        td.number { (number(route.failing)) }
-                        td.number { (number(route.processing)) }
-                        td.number { (number(route.dead)) }
-                        td.number.extra { (number(route.delivered)) }
+                        th scope="row" { (version) }
+                        td.number { (sum(|route| route.due)) }
+                        td.number { (sum(|route| route.delayed)) }
+                        td.number { (sum(|route| route.failing)) }
+                        td.number { (sum(|route| route.processing)) }
+                        td.number { (sum(|route| route.dead)) }
+                        td.number.extra { (sum(|route| route.delivered)) }
                     }
                 }
             }
@@ -162,11 +171,14 @@ fn postponed(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
 }
 
 fn pause(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
-    let name = html! { input type="hidden" name="topic" value=(topic.name); };
+    let own_pause = topic
+        .paused
+        .filter(|pause| crate::topics::is_handler_of(topic.name, &pause.topic));
+    let name = html! { input type="hidden" name="topic" value=(own_pause.map_or(topic.name, |pause| &pause.topic)); };
     html! {
         @if visit.rights().pause {
             h2 { "Deliveries" }
-            @if topic.paused.is_some_and(|pause| pause.topic == topic.name) || topic.unavailable.is_some_and(|lacks| lacks.until.is_some()) {
+            @if own_pause.is_some() || topic.unavailable.is_some_and(|lacks| lacks.until.is_some()) {
                 (form(visit, "topic/resume", &html! { (name) button { "Resume deliveries" } }))
             } @else {
                 (form(visit, "topic/pause", &html! {

@@ -97,8 +97,8 @@ fn describe(
                 span.tag.bad { "dead" }
                 " " (topic_count(topic, topic.dead)) @if topic.dead == 1 { " message" } @else { " messages" } " dead-lettered"
                 @let mut frequent = reasons.iter().flat_map(|reasons| &reasons.reasons);
-                @if let Some((reason, letters)) = frequent.find(|(reason, _)| reason.topic == topic.name) {
-                    @if *letters != topic.dead { ", most often" } ": " (dead::last_error(reason.error.as_deref()))
+                @if let Some((reason, letters)) = frequent.find(|(reason, _)| crate::topics::is_handler_of(topic.name, &reason.topic)) {
+                    @if *letters != topic.dead { @if *letters > 1 { ", most often" } @else { ", for example" } } ": " (dead::last_error(reason.error.as_deref()))
                 }
             }
             Problem::Late => {

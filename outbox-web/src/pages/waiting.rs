@@ -50,7 +50,7 @@ pub(crate) async fn show(
 /// Lists the topics that have waiting messages.
 async fn topics(app: &App, visit: &Visit) -> Result<Markup, Failure> {
     let stats = app.stats().await?;
-    let mut topics = stats.topics();
+    let mut topics = stats.handlers();
     topics.retain(|topic| topic.waiting() > 0);
     topics.sort_by_key(|topic| topic.name);
     let main = html! {

@@ -16,6 +16,7 @@ use crate::{
     database::Database,
     failure::Failure,
     file,
+    hint::OUTBOX,
     show::{tell, word},
 };
 
@@ -41,9 +42,9 @@ pub(super) async fn of(database: &Database, args: &Redrive) -> Result<Correction
     if let Some(topic) = &args.set_topic {
         // clap does not enforce `requires` if a conflicting argument, such as a filter, is present.
         if args.ids.is_empty() {
-            return Err(Failure::Usage(
-                "--set-topic requires message ids; find them with `outbox dead list`".to_owned(),
-            ));
+            return Err(Failure::Usage(format!(
+                "--set-topic requires message ids; find them with `{OUTBOX} dead list`"
+            )));
         }
         correction = correction.topic(topic);
     }

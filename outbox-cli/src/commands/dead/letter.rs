@@ -7,7 +7,7 @@ use crate::show::{cut, time};
 
 /// Shortens a topic that is longer than any valid one. Plain SQL can insert a topic of any length.
 pub(super) fn topic(topic: &str) -> String {
-    cut(topic, 255)
+    cut(crate::show::handler(topic), 255)
 }
 
 pub(super) fn as_json(letter: &DeadLetter) -> Value {

@@ -9,6 +9,7 @@ use crate::{
     commands::order::waiting_count,
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{ago, cut, print, print_json, short, table, tell, time, word},
 };
 
@@ -65,7 +66,7 @@ pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure
     print(&table(&header, rows))?;
     if page.len() == args.limit as usize {
         tell(&format!(
-            "there may be more: add --after {} for the next page, or run `outbox dead reasons` to count them by error",
+            "there may be more: add --after {} for the next page, or run `{OUTBOX} dead reasons` to count them by error",
             last.id
         ));
     }

@@ -8,6 +8,7 @@ use crate::{
     args::{Filter, Reasons},
     database::Database,
     failure::Failure,
+    hint::OUTBOX,
     show::{counted, cut, print, print_json, table, thousands},
 };
 
@@ -90,7 +91,7 @@ impl Totals {
         if left > 0 {
             let left = counted(left as u64, "reason");
             text.push_str(&format!(
-                "… {left} not shown; run `outbox dead reasons` to see all\n"
+                "… {left} not shown; run `{OUTBOX} dead reasons` to see all\n"
             ));
         }
         text

@@ -7,11 +7,11 @@ use outbox::{
     operator::{Problem, TopicStatus},
 };
 
-use crate::show::{age, ago, counted, cut, short, time, word};
+use crate::show::{age, ago, counted, cut, handler, short, time, word};
 
 /// Returns a row for each problem: the topic, and a description. A cause comes before its consequences.
 pub(super) fn problems(stats: &Stats) -> Vec<Vec<String>> {
-    let mut topics = stats.topics();
+    let mut topics = stats.handlers();
     topics.sort_by_key(|topic| topic.name);
     let mut rows = Vec::new();
     for topic in &topics {
@@ -97,39 +97,56 @@ fn by_version(
     note: fn(&RouteStats) -> Option<String>,
 ) -> Vec<Vec<String>> {
     let rows = topic.versions.iter().filter_map(|&route| {
-        let name = match topic.versions.len() {
-            1 => route.topic.clone(),
-            _ => format!("{} v{}", route.topic, route.version),
+        // A relay may serve another version than the only one that is stored.
+        let is_plain = topic
+            .versions
+            .iter()
+            .all(|other| other.version == route.version)
+            && !(route.unrouted && route.version > 1);
+        let name = match is_plain {
+            true => topic.name.to_owned(),
+            false => format!("{} v{}", topic.name, route.version),
         };
         Some(vec![name, note(route)?])
     });
     rows.collect()
 }
 
+/// A sentence, and the arguments of the command that ends it, if there is one.
+pub(super) type Hint = (String, Option<String>);
+
 /// Suggests what to do about each stuck topic.
-pub(super) fn hints(stats: &Stats) -> Vec<String> {
+pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
+    // Each topic as people know it, and as an argument.
     let topics = |stuck: fn(&RouteStats) -> bool| {
         let routes = stats.routes.iter().filter(move |route| stuck(route));
-        let mut topics: Vec<_> = routes.map(|route| word(&route.topic)).collect();
+        let mut topics: Vec<_> = routes
+            .map(|route| (word(handler(&route.topic)), word(&route.topic)))
+            .collect();
         topics.dedup();
         topics
     };
     let mut hints = Vec::new();
+    let mut suggest = |text: String, arguments: Option<String>| hints.push((text, arguments));
     for route in stats.routes.iter().filter(|route| !route.paused) {
-        let topic = word(&route.topic);
+        let name = word(handler(&route.topic));
         for (kind, id) in [
             ("failing", route.last_failed),
             ("postponed", route.last_postponed),
         ] {
-            hints.extend(
-                id.map(|id| format!("to inspect a {kind} message of {topic}: outbox show {id}")),
-            );
+            if let Some(id) = id {
+                suggest(
+                    format!("to inspect a {kind} message of {name}:"),
+                    Some(format!("show {id}")),
+                );
+            }
         }
     }
-    for topic in topics(|route| route.dead > 0) {
-        hints.push(format!(
-            "to see why messages of {topic} were dead-lettered: outbox dead reasons --topic {topic}"
-        ));
+    for (name, topic) in topics(|route| route.dead > 0) {
+        suggest(
+            format!("to see why messages of {name} were dead-lettered:"),
+            Some(format!("dead reasons --topic {topic}")),
+        );
     }
     // Show the reason for a pause before the command that ends it.
     let why = |paused: &Paused| match &paused.reason {
@@ -137,51 +154,67 @@ pub(super) fn hints(stats: &Stats) -> Vec<String> {
         None => "no reason given".to_owned(),
     };
     if let Some(paused) = &stats.all_paused {
-        hints.push(format!(
-            "all topics are paused ({}); to resume, run outbox resume --all",
-            why(paused)
-        ));
+        suggest(
+            format!("all topics are paused ({}); to resume, run", why(paused)),
+            Some("resume --all".to_owned()),
+        );
     }
     for paused in &stats.paused {
         let mut routes = stats.routes.iter();
         if routes.any(|route| route.topic == paused.topic && route.pending() > 0) {
-            let topic = word(&paused.topic);
-            hints.push(format!(
-                "{topic} is paused ({}); to resume, run outbox resume {topic}",
-                why(paused)
-            ));
+            let (name, topic) = (word(handler(&paused.topic)), word(&paused.topic));
+            suggest(
+                format!("{name} is paused ({}); to resume, run", why(paused)),
+                Some(format!("resume {topic}")),
+            );
         }
     }
-    for topic in topics(|route| route.held_up > 0) {
-        hints.push(format!(
-            "to see the blocked keys of {topic}: outbox keys {topic}"
-        ));
+    for (name, topic) in topics(|route| route.held_up > 0) {
+        suggest(
+            format!("to see the blocked keys of {name}:"),
+            Some(format!("keys {topic}")),
+        );
     }
-    let waits = |route: &RouteStats| {
+    for (name, topic) in topics(|route| {
         route
             .unavailable
             .as_ref()
             .is_some_and(|lacks| lacks.until.is_some())
-    };
-    for topic in topics(waits) {
-        hints.push(format!(
-            "{topic} resumes automatically at the time shown; to resume it now: outbox resume {topic}"
-        ));
+    }) {
+        suggest(
+            format!("{name} resumes automatically at the time shown; to resume it now:"),
+            Some(format!("resume {topic}")),
+        );
     }
-    for topic in topics(|route| {
+    for (name, _) in topics(|route| {
         route
             .unavailable
             .as_ref()
             .is_some_and(|lacks| lacks.until.is_none())
     }) {
-        hints.push(format!(
-            "{topic} is retried without using up attempts; if the error names a setting or a password, fix that"
-        ));
+        suggest(
+            format!(
+                "{name} is retried without using up attempts; if the error names a setting or a password, fix that"
+            ),
+            None,
+        );
     }
-    for topic in topics(|route| route.unrouted) {
-        hints.push(format!(
-            "to deliver the messages of {topic}, start a relay that handles or forwards them"
-        ));
+    for (name, _) in topics(|route| route.unrouted && !route.topic.contains('@')) {
+        suggest(
+            format!(
+                "to deliver the messages of {name}, start a relay that handles or forwards them"
+            ),
+            None,
+        );
+    }
+    for (name, topic) in topics(|route| route.unrouted && route.topic.contains('@')) {
+        suggest(
+            format!(
+                "{name} has copies that no relay reads; start its relay only if it has yet to handle them; if its handler was \
+                 removed, or with --to NAME if it was renamed, run"
+            ),
+            Some(format!("unsubscribe {topic}")),
+        );
     }
     hints
 }

@@ -13,6 +13,12 @@ pub(super) fn text(stats: &Stats) -> String {
     let mut page = Page::default();
     page.gauge("outbox_relays", "number of live relays");
     page.sample("outbox_relays", &[], stats.relays.len());
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+    page.gauge(
+        "outbox_stats_timestamp_seconds",
+        "Unix time at which these gauges were read",
+    );
+    page.sample("outbox_stats_timestamp_seconds", &[], now);
 
     page.gauge(
         "outbox_messages",

@@ -1,9 +1,14 @@
-//! The output of `outbox stats` for people. No line is wider than 100 columns.
+//! The output of `outbox stats` for people. Only a suggested command can be wider than 100 columns.
 
-use outbox::{LiveRelay, Stats};
+use std::collections::BTreeMap;
 
-use super::causes::{hints, problems};
-use crate::show::{WIDTH, age, ago, cut, fitted_table, wrapped};
+use outbox::{LiveRelay, RouteStats, Stats};
+
+use super::causes::{Hint, hints, problems};
+use crate::{
+    hint::OUTBOX,
+    show::{WIDTH, age, ago, cut, fitted_table, handler, safe, wrapped},
+};
 
 /// The number of topics that are listed for each relay.
 const FEW: usize = 5;
@@ -22,7 +27,7 @@ pub(super) fn text(stats: &Stats) -> String {
         gaps,
         relays(stats),
         pauses(stats),
-        hints(stats).iter().map(|text| hint(text)).collect(),
+        hints(stats).iter().map(hint).collect(),
     ];
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
@@ -37,21 +42,30 @@ fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
 }
 
 fn counts(stats: &Stats) -> String {
-    let count = |count| counted(count, stats.limit);
+    let mut handlers = BTreeMap::<_, Vec<_>>::new();
+    for route in &stats.routes {
+        handlers
+            .entry((handler(&route.topic), route.version))
+            .or_default()
+            .push(route);
+    }
     let header = [
         "TOPIC", "VERSION", "DUE", "DELAYED", "RUNNING", "KEPT", "DEAD", "OLDEST", "FAILING",
     ];
-    let rows = stats.routes.iter().map(|route| {
+    let rows = handlers.into_iter().map(|((name, version), routes)| {
+        let count =
+            |of: fn(&RouteStats) -> u64| counted(routes.iter().copied().map(of).sum(), stats.limit);
+        let oldest_due = routes.iter().filter_map(|route| route.oldest_due).max();
         vec![
-            route.topic.clone(),
-            route.version.to_string(),
-            count(route.due),
-            count(route.delayed),
-            count(route.processing),
-            count(route.delivered),
-            count(route.dead),
-            route.oldest_due.map_or_else(|| "-".to_owned(), age),
-            count(route.failing),
+            name.to_owned(),
+            version.to_string(),
+            count(|route| route.due),
+            count(|route| route.delayed),
+            count(|route| route.processing),
+            count(|route| route.delivered),
+            count(|route| route.dead),
+            oldest_due.map_or_else(|| "-".to_owned(), age),
+            count(|route| route.failing),
         ]
     });
     table(&header, rows.collect())
@@ -60,7 +74,7 @@ fn counts(stats: &Stats) -> String {
 fn postponed(stats: &Stats) -> String {
     let rows = stats.routes.iter().filter_map(|route| {
         Some(vec![
-            route.topic.clone(),
+            handler(&route.topic).to_owned(),
             route.version.to_string(),
             counted(route.postponed, stats.limit),
             format!("{} ago", age(route.oldest_postponed?)),
@@ -144,7 +158,12 @@ fn topics(relay: &LiveRelay) -> String {
 
 fn pauses(stats: &Stats) -> String {
     let all = stats.all_paused.iter().map(|all| ("all topics", all));
-    let paused = all.chain(stats.paused.iter().map(|paused| (&*paused.topic, paused)));
+    let paused = all.chain(
+        stats
+            .paused
+            .iter()
+            .map(|paused| (handler(&paused.topic), paused)),
+    );
     let rows = paused.map(|(what, paused)| {
         let reason = cut(paused.reason.as_deref().unwrap_or_default(), 300);
         vec![what.to_owned(), ago(paused.paused_at), reason]
@@ -153,14 +172,14 @@ fn pauses(stats: &Stats) -> String {
 }
 
 /// In a long hint, the command gets a line of its own, so that it can be copied.
-fn hint(text: &str) -> String {
-    // A quoted topic can contain any text, which must not look like the start of a command.
-    match text
-        .rfind(" outbox ")
-        .filter(|_| text.len() > WIDTH.into() && !text.ends_with('\''))
-    {
-        Some(at) => wrapped(&text[..at]) + &wrapped(&format!(" {}", &text[at..])),
-        None => wrapped(text),
+fn hint((text, arguments): &Hint) -> String {
+    let Some(arguments) = arguments else {
+        return wrapped(text);
+    };
+    let command = format!("{OUTBOX} {arguments}");
+    match text.len() + command.len() < WIDTH.into() {
+        true => format!("{} {command}\n", safe(text)),
+        false => format!("{}  {command}\n", wrapped(text)),
     }
 }
 
