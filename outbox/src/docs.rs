@@ -25,7 +25,7 @@ macro_rules! page {
     };
 }
 
-page!(getting_started, "start/getting-started.md", needs ["sqlite", "garde"], api
+page!(getting_started, "start/getting-started.md", needs ["sqlite"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`Relay`](crate::Relay)");
 page!(existing_service, "start/existing-service.md", of_drivers, api "[`connect`](crate::connect()), [`Relay::spawn`](crate::Relay::spawn)");

@@ -1,91 +1,85 @@
 use std::time::Duration;
 
-use outbox::{Delivery, Relay, State};
+use outbox::{Delivery, Relay};
 use sqlx::{
     SqlitePool,
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 
-/// The message. It is validated when you publish it, and again before the handler runs.
-#[outbox::message(topic = "payments.settled")]
-#[derive(Debug, garde::Validate)]
-pub struct PaymentSettled {
-    #[outbox(key)]
-    #[garde(skip)]
-    pub account_id: i64,
-    #[garde(range(min = 1))]
-    pub amount_cents: i64,
+#[outbox::message(topic = "orders.placed", validate = has_id)]
+struct OrderPlaced {
+    id: i64,
 }
 
-/// The state that handlers can extract.
-#[derive(Clone, outbox::FromRef)]
-pub struct App {
-    mailer: Mailer,
+fn has_id(order: &OrderPlaced) -> Result<(), &'static str> {
+    (order.id > 0).then_some(()).ok_or("the id is not positive")
 }
 
-/// Runs after the commit. If it returns an error, the relay retries it.
+#[derive(Clone)]
+struct Mailer {
+    from: &'static str,
+}
+
 #[outbox::handler]
-pub async fn send_receipt(
-    payment: PaymentSettled,
-    State(mailer): State<Mailer>,
+async fn confirm(
+    order: OrderPlaced,
+    mailer: outbox::State<Mailer>,
     delivery: Delivery,
-) -> Result<(), outbox::HandlerError> {
-    // The id is the same for every attempt, so it works as an idempotency key.
-    mailer
-        .send(payment.account_id, payment.amount_cents, delivery.id())
-        .await?;
+) -> Result<(), String> {
+    if delivery.attempt() == 1 {
+        return Err("the mail server is busy".to_owned());
+    }
+    println!("mail from {}: order {}", mailer.from, order.id);
     Ok(())
 }
 
-/// The compiler checks that `PaymentSettled` has a handler, and that no topic has two unnamed ones.
-static ROUTER: outbox::Router<App> = outbox::router![send_receipt; requires PaymentSettled];
+static ROUTER: outbox::Router<Mailer> = outbox::router![confirm; requires OrderPlaced];
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = SqliteConnectOptions::new()
-        .filename("bank.db")
+        .filename("shop.db")
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
         .busy_timeout(Duration::from_secs(5));
     let pool = SqlitePool::connect_with(file).await?;
-    sqlx::query(
-        "CREATE TABLE IF NOT EXISTS accounts (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL)",
-    )
-    .execute(&pool)
-    .await?;
     outbox::migrate(&pool).await?;
 
-    let relay = Relay::builder(&pool, &ROUTER)
-        .state(App { mailer: Mailer })
-        .build()
-        .await?
-        .spawn();
-
-    // The account update and the message commit together, or not at all.
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
-    sqlx::query("INSERT INTO accounts (id, cents) VALUES (7, 1999) ON CONFLICT DO UPDATE SET cents = cents + 1999")
-        .execute(&mut *tx)
-        .await?;
-    PaymentSettled {
-        account_id: 7,
-        amount_cents: 1999,
+    // Run your own statements in the same transaction, with `.execute(&mut *tx)`.
+    OrderPlaced { id: 42 }.publish(&mut tx).await?;
+    if let Err(error) = (OrderPlaced { id: 0 }).publish(&mut tx).await {
+        println!("refused: {error}");
     }
-    .publish(&mut tx)
-    .await?;
     tx.commit().await?;
 
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    let counts = relay.shutdown().await?;
-    println!("delivered: {}", counts.delivered);
+    let mailer = Mailer { from: "the shop" };
+    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let running = relay.spawn();
+    while running.counts().delivered == 0 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let counts = running.shutdown().await?;
+    println!("failed: {}, delivered: {}", counts.failed, counts.delivered);
     Ok(())
 }
 
-#[derive(Clone)]
-pub struct Mailer;
+#[tokio::test]
+async fn a_busy_mail_server_is_tried_again() -> Result<(), Box<dyn std::error::Error>> {
+    let folder = tempfile::tempdir()?;
+    let file = SqliteConnectOptions::new()
+        .filename(folder.path().join("test.db"))
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal);
+    let pool = SqlitePool::connect_with(file).await?;
+    outbox::migrate(&pool).await?;
+    let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
+    OrderPlaced { id: 7 }.publish(&mut tx).await?;
+    tx.commit().await?;
 
-impl Mailer {
-    async fn send(&self, account: i64, cents: i64, id: uuid::Uuid) -> std::io::Result<()> {
-        println!("receipt for account {account}: {cents} cents (message {id})");
-        Ok(())
-    }
+    let mailer = Mailer { from: "a test" };
+    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let counts = outbox::testing::Kit::new(relay).settle().await?;
+    assert_eq!((counts.failed, counts.delivered), (1, 1));
+    Ok(())
 }

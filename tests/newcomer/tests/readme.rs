@@ -1,5 +1,4 @@
-//! The programs of the README and of its first page, as a newcomer would type them: they are this package, and
-//! they deliver.
+//! The programs of the README and of its first page, as a newcomer would type them: they are this package, and they deliver.
 
 use std::process::Command;
 
@@ -7,28 +6,48 @@ const README: &str = include_str!("../../../README.md");
 const FIRST_PAGE: &str = include_str!("../../../outbox/docs/start/getting-started.md");
 const MANIFEST: &str = include_str!("../Cargo.toml");
 
+/// The program after each step of the first page. The last one has two steps: the validation and the test.
+const STEPS: [&str; 4] = [
+    include_str!("../src/bin/readme.rs"),
+    include_str!("../src/bin/state.rs"),
+    include_str!("../src/bin/retries.rs"),
+    include_str!("../src/main.rs"),
+];
+
 #[test]
-fn the_programs_are_those_of_the_pages() {
-    for (page, program) in [
-        (README, include_str!("../src/bin/readme.rs")),
-        (FIRST_PAGE, include_str!("../src/main.rs")),
-    ] {
-        let shown = block(page, "rust,no_run");
-        assert_eq!(shown, program, "copy one over the other");
+fn both_pages_begin_with_the_same_program() {
+    for page in [README, FIRST_PAGE] {
+        assert_eq!(
+            block(page, "rust,no_run"),
+            STEPS[0],
+            "copy one over the other"
+        );
     }
 }
 
-/// Apart from where the library is, and from what only this test needs.
 #[test]
-fn the_manifest_is_that_of_the_first_page() {
-    let (ours, _) = MANIFEST
-        .split_once("\n[dev-dependencies]")
-        .expect("this test has dependencies of its own");
-    let ours = ours
-        .replace("publish = false\ndefault-run = \"newcomer\"\n", "")
-        .replace("path = \"../../outbox\"", "git = \"URL\", rev = \"REV\"");
-    let shown = block(FIRST_PAGE, "toml");
-    assert_eq!(shown.trim(), ours.trim(), "copy one over the other");
+fn each_step_shows_all_that_its_program_adds() {
+    let mut shown = blocks(FIRST_PAGE, "rust,ignore");
+    for (step, count) in [(1, 2), (2, 2), (3, 3)] {
+        let shown = Vec::from_iter(shown.by_ref().take(count));
+        assert!(
+            shown.iter().all(|block| STEPS[step].contains(block)),
+            "step {step}: {shown:#?}"
+        );
+        let known = [STEPS[step - 1], &shown.concat()].concat();
+        for line in STEPS[step].lines() {
+            assert!(known.contains(line), "step {step} does not show: {line}");
+        }
+    }
+    assert_eq!(shown.next(), None);
+}
+
+/// Apart from where the library is.
+#[test]
+fn the_dependencies_are_those_of_the_first_page() {
+    let ours = MANIFEST.replace("path = \"../../outbox\"", "git = \"URL\", rev = \"REV\"");
+    let shown = Vec::from_iter(blocks(FIRST_PAGE, "toml")).join("\n");
+    assert!(ours.ends_with(&shown), "copy one over the other");
 }
 
 /// The README's program needs no more than the README names.
@@ -60,8 +79,16 @@ fn they_deliver_at_the_first_try() {
             ["order 42, message ", "delivered: 1"],
         ),
         (
+            env!("CARGO_BIN_EXE_state"),
+            ["mail from the shop: order 42", "delivered: 1"],
+        ),
+        (
+            env!("CARGO_BIN_EXE_retries"),
+            ["mail from the shop: order 42", "failed: 1, delivered: 1"],
+        ),
+        (
             env!("CARGO_BIN_EXE_newcomer"),
-            ["receipt for account 7: 1999 cents", "delivered: 1"],
+            ["the id is not positive", "failed: 1, delivered: 1"],
         ),
     ] {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -83,8 +110,12 @@ fn they_deliver_at_the_first_try() {
 
 /// The first block of the page in this language.
 fn block(page: &'static str, language: &str) -> &'static str {
-    let (_, rest) = page
-        .split_once(&format!("```{language}\n"))
-        .expect("the page has such a block");
-    rest.split_once("```").expect("the block ends").0
+    blocks(page, language)
+        .next()
+        .expect("the page has such a block")
+}
+
+fn blocks(page: &'static str, language: &str) -> impl Iterator<Item = &'static str> {
+    let all = page.split("```").skip(1).step_by(2);
+    all.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
 }

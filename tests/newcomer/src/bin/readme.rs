@@ -6,13 +6,9 @@ use sqlx::{
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 
-#[outbox::message(topic = "orders.placed", validate = has_id)]
+#[outbox::message(topic = "orders.placed")]
 struct OrderPlaced {
     id: i64,
-}
-
-fn has_id(order: &OrderPlaced) -> Result<(), &'static str> {
-    (order.id > 0).then_some(()).ok_or("the id is not positive")
 }
 
 #[outbox::handler]
