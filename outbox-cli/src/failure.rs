@@ -9,7 +9,11 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use sqlx::postgres::PgDatabaseError;
 
-use crate::{hint::with_options, secrets, show::safe};
+use crate::{
+    hint::{OUTBOX, with_options},
+    secrets,
+    show::safe,
+};
 
 /// Why a command ended early. Each variant has its own exit code.
 #[derive(Debug)]
@@ -61,7 +65,9 @@ impl Failure {
     pub(crate) fn tell(&self) {
         let text = self.text();
         let red = Style::new().fg_color(Some(AnsiColor::Red.into())).bold();
-        let text = safe(&secrets::without(text));
+        // A suggested command contains no secret, and needs its URL.
+        let command = format!("`{OUTBOX} ");
+        let text = safe(&Vec::from_iter(text.split(&command).map(secrets::without)).join(&command));
         // Ignore write errors: the terminal may be gone.
         let _ = writeln!(anstream::stderr(), "{red}error:{red:#} {text}");
     }

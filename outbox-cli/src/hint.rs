@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::OnceLock};
 
-use crate::{args, secrets, show::word};
+use crate::{args, show::word, url};
 
 /// Displays the beginning of a command, such as `outbox --table messages`.
 pub(crate) const OUTBOX: Program = Program;
@@ -17,17 +17,23 @@ impl fmt::Display for Program {
     }
 }
 
-/// Notes the options to repeat. A URL that may contain a password is never printed.
+/// Notes the options to repeat. A value that may contain a password gets a placeholder, so that the command cannot reach another database.
 pub(crate) fn repeat(args: &args::Database) {
-    let url = args
-        .database
-        .as_deref()
-        .filter(|url| secrets::without(url) == *url);
+    let url = args.database.as_deref();
+    let url = url.map(|it| {
+        if url::holds_password(it) || url::may_be_cut(it) {
+            "URL"
+        } else {
+            it
+        }
+    });
+    let command = args.password_command.as_ref().map(|_| "CMD");
     let file = args.password_file.as_deref().and_then(|path| path.to_str());
     let values = [
         ("database", url),
         ("table", args.table.as_deref()),
         ("password-file", file),
+        ("password-command", command),
     ];
     let values = values
         .into_iter()

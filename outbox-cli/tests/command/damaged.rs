@@ -56,8 +56,8 @@ async fn an_empty_history_is_named_and_can_be_repaired(db: Db) {
     assert_works(&db).await;
 }
 
-async fn run_the_doctors_statements(db: &Db) {
-    let examined = outbox(db, &["doctor", "--json"]).await;
+async fn run_the_doctors_statements(db: &Db, table: &str) {
+    let examined = outbox(db, &["doctor", "--json", "--table", table]).await;
     assert_eq!(examined.code, 4, "{}", examined.shown());
     let findings: serde_json::Value = serde_json::from_str(&examined.out).expect("JSON");
     for statement in findings["findings"][0]["sql"]
@@ -95,7 +95,7 @@ async fn a_missing_index_is_reported_and_can_be_repaired(db: Db) {
     })
     .await;
     assert!(log.iter().any(|line| line.contains(CAUSE)), "{log:?}");
-    run_the_doctors_statements(&db).await;
+    run_the_doctors_statements(&db, "outbox").await;
     assert_works(&db).await;
 }
 
@@ -112,8 +112,19 @@ async fn missing_functions_can_be_repaired(db: Db) {
         "DROP FUNCTION outbox_queue_hash, outbox_check, outbox_has_copies, outbox_publish CASCADE",
     )
     .await;
-    run_the_doctors_statements(&db).await;
+    run_the_doctors_statements(&db, "outbox").await;
     assert_eq!(parts().await, complete);
+
+    // The functions of another table notify on a channel of its own.
+    outbox(&db, &["migrate", "--table", "other"]).await.ok();
+    let source = || {
+        db.scalar("SELECT hashtext(regexp_replace(regexp_replace(prosrc, '--[^\\n]*', '', 'g'), '\\s', '', 'g'))::bigint FROM pg_proc WHERE proname = 'other_publish'")
+    };
+    let installed = source().await;
+    db.execute("DROP FUNCTION other_queue_hash, other_publish CASCADE")
+        .await;
+    run_the_doctors_statements(&db, "other").await;
+    assert_eq!(source().await, installed);
     assert_works(&db).await;
 }
 

@@ -15,6 +15,7 @@ on_every_database! {
     unpooled: [
         hints_work_with_another_table_and_any_key,
         the_table_can_come_from_the_environment,
+        hints_stay_with_the_database_that_was_named,
         a_forgotten_table_is_named_and_a_second_outbox_is_reported,
         copies_without_a_reader_come_with_the_command_that_ends_them,
         an_unnamed_handler_has_one_name_and_one_row,
@@ -143,6 +144,19 @@ async fn hints_work_with_another_table_and_any_key(db: Db) {
     }
     let paused = outbox(&db, &["--table", table, "pause", "lab.ordered-task"]).await;
     paste(&db, &hint(&paused, "resume")).await.has("is resumed");
+}
+
+async fn hints_stay_with_the_database_that_was_named(db: Db) {
+    let other = without_tables(&db).await;
+    let on_other = async |args: &[&str]| {
+        outbox(&db, &[&["--database", &other.pool_url()], args].concat()).await
+    };
+    paste(&db, &hint(&on_other(&["stats"]).await, "migrate"))
+        .await
+        .has("created");
+    paste(&db, &hint(&on_other(&["pause", "--all"]).await, "resume"))
+        .await
+        .has("resumed");
 }
 
 async fn the_table_can_come_from_the_environment(db: Db) {

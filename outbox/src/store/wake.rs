@@ -54,7 +54,6 @@ impl Signals {
     }
 
     /// An expression that sends a notification when the transaction commits, if a relay is waiting.
-    #[cfg(feature = "postgres")]
     pub(crate) fn notify(self) -> String {
         self.notify_with("''")
     }

@@ -105,7 +105,8 @@ impl Rename<'_> {
         });
         format!(
             "`{function}` has subscribed to `{}` as {new}; if it was {old} until now, its other build handles each message a second \
-             time, during this deploy or after a rollback; to prevent that, run `{command} unsubscribe {from} --to={}`",
+             time, during this deploy or after a rollback; to prevent that, run `{command} unsubscribe {from} --to={}`, but not if \
+             `{from}` belongs to another service",
             from.topic,
             self.to.queue.name().unwrap_or_default()
         )

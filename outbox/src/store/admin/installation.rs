@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Error,
-    store::{Dialect, Table, migrate::LATEST, row::Columns as _},
+    store::{Dialect, Table, migrate::LATEST, row::Columns as _, wake::Signals},
 };
 
 const SQL: &File = sql_file!("installation");
@@ -125,7 +125,7 @@ fn empty_history(table: &Table, dialect: Dialect) -> Error {
     );
     let install = match dialect {
         Dialect::Mysql => return Error::schema(format!("{problem}; run `outbox::migrate(&pool)`")),
-        Dialect::Postgres => table.render(POSTGRES_INSTALL, "public"),
+        Dialect::Postgres => postgres_install(table),
         Dialect::Sqlite => table.render(SQLITE_INSTALL, "main"),
     };
     let insert = statements(&install).pop().unwrap_or_default();
@@ -154,7 +154,7 @@ fn repair(table: &Table, dialect: Dialect, parts: &[String]) -> Vec<String> {
                     .map(|key| format!("{alter} ADD {key}, LOCK = NONE;")),
             );
         }
-        Dialect::Postgres => table.render(POSTGRES_INSTALL, "public"),
+        Dialect::Postgres => postgres_install(table),
         Dialect::Sqlite => table.render(SQLITE_INSTALL, "main"),
     };
     let is_postgres = dialect == Dialect::Postgres;
@@ -217,4 +217,12 @@ fn on_one_line(statement: &str) -> String {
             .filter(|line| !line.is_empty()),
     )
     .join(" ")
+}
+
+/// The installation for this table, whose functions use its own lock and channel for notifications.
+fn postgres_install(table: &Table) -> String {
+    let [default, own] = [&Table::default(), table].map(|table| Signals::of(table).notify());
+    table
+        .render(POSTGRES_INSTALL, "public")
+        .replace(&default, &own)
 }
