@@ -30,16 +30,20 @@ pub(crate) struct Written {
 }
 
 impl Written {
-    /// Describes the first new row of each route.
+    /// Describes the first row of each route.
     pub(super) fn all(rows: &[Envelope], results: &[Published]) -> Vec<Self> {
         let mut all = Vec::<Self>::new();
         for (row, result) in rows.iter().zip(results) {
-            let announcement = Announcement::of(row);
-            if !result.is_duplicate() && all.iter().all(|it| it.announcement != announcement) {
-                all.push(Self {
+            let written = match result.is_duplicate() {
+                // The transaction may lock or replace the existing message, which a claim skips until the commit.
+                true => Self::default(),
+                false => Self {
                     message: Some(row.id),
-                    announcement,
-                });
+                    announcement: Announcement::of(row),
+                },
+            };
+            if all.iter().all(|it| it.announcement != written.announcement) {
+                all.push(written);
             }
         }
         all

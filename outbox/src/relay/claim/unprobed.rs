@@ -100,7 +100,7 @@ impl Claimer<'_> {
     /// requires an earlier probe whose `next` is still ahead. After a timer, a retry may be hidden, or another process may be publishing.
     pub(super) fn keeps_next(&self) -> bool {
         let unprobed = &self.unprobed;
-        self.run.is_woken_in_process()
+        self.run.skips_second_probe()
             && unprobed.is_woken
             && unprobed.last_probe == LastProbe::Complete
             && unprobed.next.is_none_or(|next| Instant::now() < next)

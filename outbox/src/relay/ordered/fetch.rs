@@ -245,7 +245,7 @@ impl LaneHolder<'_> {
         let holding = &self.topics[topic];
         let has_taken_all = holding.due.is_empty() && holding.last_turn == LastTurn::Rows;
         self.woken_before
-            .filter(|_| has_taken_all && self.is_trickle() && self.run.is_woken_in_process())
+            .filter(|_| has_taken_all && self.is_trickle() && self.run.skips_second_probe())
     }
 
     pub(super) fn is_trickle(&self) -> bool {

@@ -26,6 +26,8 @@ pub(super) struct Awaited {
     /// The least time between two polls, however many messages are published.
     spacing: Duration,
     polled_at: Option<Instant>,
+    /// When the process last wrote something other than a due message.
+    unannounced_at: Option<Instant>,
     /// When the relay last found a message that it did not await.
     pub(super) surprised_at: Instant,
 }
@@ -51,6 +53,7 @@ impl Awaited {
             writes: VecDeque::new(),
             spacing: spacing.unwrap_or(FIRST_POLL),
             polled_at: None,
+            unannounced_at: None,
             surprised_at: now,
         }
     }
@@ -63,11 +66,21 @@ impl Awaited {
             // A probe also finds the forgotten message.
             self.writes[0].written = Written::default();
         }
+        if written.announcement.is_none() {
+            self.unannounced_at = Some(now);
+        }
         self.writes.push_back(Write {
             written,
             at: now,
             is_polled: false,
         });
+    }
+
+    /// Whether a probe may be the first to meet a delayed message of this process, which a due message would hide.
+    pub(super) fn may_have_delayed(&self, now: Instant) -> bool {
+        let all_polls = Duration::from_millis(SCHEDULE[SCHEDULE.len() - 1]);
+        self.unannounced_at
+            .is_some_and(|at| now < at + 2 * all_polls)
     }
 
     pub(super) fn claimed(&mut self, message: Uuid, now: Instant) {

@@ -50,9 +50,14 @@ impl Run {
         self.mode == Mode::Serve && self.setup.listeners.is_some()
     }
 
-    /// Whether publishers in this process wake the relay, so that a task that was woken and has taken all due rows need not look again.
-    pub(super) fn is_woken_in_process(&self) -> bool {
-        self.wake.awaited.is_some() && self.setup.one_of_many.is_none()
+    /// Whether a task that was woken and has taken all due rows need not look again, because publishers in this process wake it.
+    pub(super) fn skips_second_probe(&self) -> bool {
+        let awaited = self
+            .wake
+            .awaited
+            .as_ref()
+            .filter(|_| self.setup.one_of_many.is_none());
+        awaited.is_some_and(|awaited| !locked(awaited).may_have_delayed(Instant::now()))
     }
 
     /// Like [`Wake::look`], for a signal that all relays receive. Unordered messages are left to the relay whose turn it is.

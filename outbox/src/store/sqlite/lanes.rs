@@ -16,9 +16,7 @@ use super::{
         row::Columns as _,
         sql::statements,
     },
-    Connected, Query,
-    claim::data_version,
-    in_order,
+    Connected, Query, in_order,
     values::{millis, of_queue},
 };
 use crate::row::{
@@ -114,8 +112,7 @@ impl Lanes for Connected {
         lanes: &[(usize, Option<DbTime>)],
         cutoff: Option<DbTime>,
     ) -> Result<LaneProbe, sqlx::Error> {
-        // Read this before the probe, so that any commit after the probe counts as a change.
-        self.data_version = data_version(&mut self.connection).await?;
+        // This leaves `data_version` alone. The probe covers one topic, and a commit to another must still count as a change.
         let asked = lanes_json(lanes.iter().map(|(lane, _)| *lane));
         let query = of_queue(&self.outbox.sqlite().lanes.probe, queue)
             .bind(asked)

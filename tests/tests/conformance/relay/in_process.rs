@@ -19,10 +19,14 @@ on_every_database! {
         a_claim_without_a_probe_leaves_a_message_with_subscribers_to_the_fan_out,
         due_messages_do_not_hide_delayed_ones,
         due_messages_do_not_hide_retries,
+        a_replacement_that_makes_a_message_due_wakes_the_relay,
+        a_running_message_does_not_hide_a_delayed_one_of_its_transaction,
     ],
     sqlite: [
         due_messages_do_not_hide_delayed_ones,
         due_messages_do_not_hide_retries,
+        a_replacement_that_makes_a_message_due_wakes_the_relay,
+        a_running_message_does_not_hide_a_delayed_one_of_its_transaction,
         a_resting_relay_notices_the_commits_of_other_processes,
     ],
 }
@@ -147,5 +151,50 @@ async fn a_resting_relay_notices_the_commits_of_other_processes(db: Db) {
     tokio::time::sleep(secs(4)).await;
     deliver_another_topic(&db).await;
     delivered(&db, insert(&db, "plain SQL", &[]).await).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_replacement_that_makes_a_message_due_wakes_the_relay(db: Db) {
+    let relay = waiting(&db).await;
+    let task = Task::named("replaced");
+    db.publish(&task.publication().dedup_key("key").delay(secs(3)))
+        .await;
+    tokio::time::sleep(secs(2)).await;
+    // The message becomes due while the transaction has locked it.
+    let mut tx = db.begin().await;
+    task.publication()
+        .dedup_key("key")
+        .replace(&mut tx)
+        .await
+        .expect("replaces");
+    for _ in 0..15 {
+        tokio::time::sleep(millis(100)).await;
+        task.publication()
+            .dedup_key("key")
+            .replace(&mut tx)
+            .await
+            .expect("replaces");
+    }
+    tx.commit().await;
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_running_message_does_not_hide_a_delayed_one_of_its_transaction(db: Db) {
+    let (gate, recorder) = Recorder::gated();
+    let relay = relay!(db, ALL, recorder; poll_interval(HARDLY_EVER)).spawn();
+    tokio::time::sleep(secs(1)).await;
+    let mut tx = db.begin().await;
+    for delay in [0, 2] {
+        let task = Task::named("task");
+        task.publication()
+            .delay(secs(delay))
+            .publish(&mut tx)
+            .await
+            .expect("publishes");
+    }
+    tx.commit().await;
+    recorder.started(2).await;
+    gate.open();
     relay.shutdown().await.expect("stops");
 }
