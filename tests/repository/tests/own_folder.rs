@@ -29,7 +29,10 @@ fn check(package: &Path, path: &Path) {
     }
     let text = fs::read_to_string(path).expect("a source file");
     assert!(!text.contains("CARGO_PKG_README"), "{}", path.display());
-    let lines = Vec::from_iter(text.lines());
+    let lines = Vec::from_iter(
+        text.lines()
+            .filter(|line| !line.trim_start().starts_with("//")),
+    );
     for pair in lines.windows(2).filter(|pair| pair[0] != "#[cfg(doctest)]") {
         let after = ["include_str!(\"", "include_bytes!(\"", "#[path = \""]
             .iter()

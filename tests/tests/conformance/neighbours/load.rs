@@ -91,7 +91,7 @@ async fn publish(db: &Db, account: i64, round: usize, tx: &mut Tx) -> Result<(),
     match round % 7 {
         0 => {}
         1 => drop(outbox.publish_all([&paid, &paid], tx).await?),
-        2 => drop(outbox.publish(&Booked { account }, tx).await?),
+        2 => _ = outbox.publish(&Booked { account }, tx).await?,
         3 => {
             let keyed = paid.publication().dedup_key(key).dedup_window(HARDLY_EVER);
             outbox.publish(&keyed, tx).await?;
