@@ -317,7 +317,7 @@ pub(crate) struct Resume {
 pub(crate) struct Topics {
     /// Topic name
     pub(crate) topic: Option<String>,
-    /// All topics, including those that have no messages yet
+    /// The pause of all topics, including those that have no messages yet
     #[arg(long)]
     pub(crate) all: bool,
 }

@@ -112,8 +112,7 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
 }
 
 const RESCHEDULED: &str = "the message is rescheduled";
-const RUNNING: &str =
-    "too late: a relay has claimed the message, and a handler may be running or has finished";
+const RUNNING: &str = "too late: a relay has claimed the message or one of its copies, and a handler may be running or has finished";
 const DELIVERED: &str = "too late: the message was delivered";
 const GONE: &str = "there is no such message: it was delivered and deleted, or was never published";
 

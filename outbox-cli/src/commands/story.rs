@@ -6,7 +6,7 @@ use outbox::{
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{journal, order::blocks_key};
+use super::{journal, order::blocks_key, topics};
 use crate::{
     args,
     database::Database,
@@ -44,7 +44,7 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
         None if args.payload => text.push_str("\nthe payload and headers are no longer stored\n"),
         None => text.push_str("\nadd --payload to see the payload and headers\n"),
     }
-    for next in next(&story) {
+    for next in next(database, &story).await {
         text.push_str(&format!("\n{}", safe(&next)));
     }
     print(&text)
@@ -234,16 +234,25 @@ fn stands(standing: &Standing) -> String {
 }
 
 /// Suggests commands that apply to the message in its current state.
-fn next(story: &Story) -> Vec<String> {
+async fn next(database: &Database, story: &Story) -> Vec<String> {
     let (id, topic) = (story.id, word(&story.topic));
     let mut hints = match &story.standing {
-        Standing::Paused { .. } => vec![format!("to resume the topic: {OUTBOX} resume {topic}")],
+        Standing::Paused { .. } => {
+            // A role may be allowed to read a message, but not the statistics.
+            let pauses = match topics::stats(database).await {
+                Ok(stats) => topics::pauses_of(&stats, &story.topic),
+                Err(_) => vec![topic],
+            };
+            let hint = |pause| format!("to end the pause: {OUTBOX} resume {pause}");
+            pauses.iter().map(hint).collect()
+        }
         Standing::Unavailable { until: None, .. } => vec![
             "the relay keeps trying; if the error names a wrong password, address or permission, correct that first".to_owned(),
         ],
         Standing::Unrouted if story.topic.contains('@') => vec![
-            format!("if this subscriber was removed, delete its copies: {OUTBOX} unsubscribe {topic}"),
-            "if it was renamed, add --to NAME; start a relay for it only if it has yet to handle the message".to_owned(),
+            "if this subscriber's service is only stopped, start it".to_owned(),
+            format!("if you removed the subscriber, delete its copies: {OUTBOX} unsubscribe {topic}"),
+            "if you renamed it, add --to NAME to keep them".to_owned(),
         ],
         Standing::Unrouted => vec![format!(
             "start a relay that handles or forwards version {} of {topic}",
@@ -259,10 +268,17 @@ fn next(story: &Story) -> Vec<String> {
             MessageAction::RunNow,
             format!("to make it due now: {OUTBOX} reschedule {id} --now"),
         ),
-        (
-            MessageAction::Cancel,
-            format!("to delete it: {OUTBOX} cancel {id}"),
-        ),
+        // `outbox cancel` deletes the copies of all subscribers, and fails once one of them was handled.
+        match story.topic.contains('@') {
+            true => (
+                MessageAction::DeadLetter,
+                format!("to give up on this copy: {OUTBOX} dead add {id} --reason TEXT"),
+            ),
+            false => (
+                MessageAction::Cancel,
+                format!("to delete it: {OUTBOX} cancel {id}"),
+            ),
+        },
         (
             MessageAction::Redrive,
             format!("after you fix the cause: {OUTBOX} dead redrive {id}"),

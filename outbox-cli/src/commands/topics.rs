@@ -13,7 +13,19 @@ pub(super) fn is_known(stats: &Stats, topic: &str) -> bool {
     let served = stats.relays.iter().flat_map(|relay| &relay.routes);
     let served = served.map(|(topic, _)| topic);
     let mut known = stats.routes.iter().map(|route| &route.topic).chain(served);
-    known.any(|known| known == topic)
+    known.any(|known| includes(topic, known))
+}
+
+/// Whether `name` is `topic`, or the topic to which the subscriber `topic` belongs.
+pub(super) fn includes(name: &str, topic: &str) -> bool {
+    topic == name || topic.split_once('@').is_some_and(|(it, _)| it == name)
+}
+
+/// Returns an argument of `outbox resume` for each pause that stops this topic or subscriber.
+pub(super) fn pauses_of(stats: &Stats, topic: &str) -> Vec<String> {
+    let all = stats.all_paused.iter().map(|_| "--all".to_owned());
+    let by_name = stats.paused.iter().filter(|it| includes(&it.topic, topic));
+    all.chain(by_name.map(|it| word(&it.topic))).collect()
 }
 
 /// Lists the topics that have dead letters, unless `topic` is one of them.

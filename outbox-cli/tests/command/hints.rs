@@ -18,6 +18,7 @@ on_every_database! {
         hints_stay_with_the_database_that_was_named,
         a_forgotten_table_is_named_and_a_second_outbox_is_reported,
         copies_without_a_reader_come_with_the_command_that_ends_them,
+        hints_for_a_copy_end_the_right_pause_and_spare_other_copies,
         an_unnamed_handler_has_one_name_and_one_row,
     ],
     sqlite: [usual_guesses_lead_to_the_right_command],
@@ -200,13 +201,32 @@ async fn copies_without_a_reader_come_with_the_command_that_ends_them(db: Db) {
     let relay = relay!(db, ONLY_CRM, Recorder::succeeding());
     let id = db.publish(&Task::named("copied")).await.id.to_string();
     relay.drain().await.expect("drains");
-    let unsubscribe = hint(&outbox(&db, &["stats"]).await, "unsubscribe");
+    let stats = outbox(&db, &["stats"]).await;
+    let unsubscribe = hint(stats.has("only stopped").has("deletes"), "unsubscribe");
     assert_eq!(
         hint(&outbox(&db, &["show", &id]).await, "unsubscribe"),
         unsubscribe
     );
     paste(&db, &format!("{unsubscribe} --yes")).await;
     assert_eq!(db.count("1 = 1").await, 0);
+}
+
+async fn hints_for_a_copy_end_the_right_pause_and_spare_other_copies(db: Db) {
+    drop(relay!(db, TASKS, Recorder::succeeding()));
+    let relay = relay!(db, ONLY_CRM, Recorder::succeeding());
+    let id = db.publish(&Task::named("copied")).await.id.to_string();
+    relay.drain().await.expect("drains");
+    for pause in ["--all", "lab.task", "lab.task@"] {
+        for command in [&["show", id.as_str()][..], &["stats"]] {
+            let paused = outbox(&db, &["pause", pause]).await;
+            assert_eq!((paused.code, &*paused.err), (0, ""), "{}", paused.shown());
+            paste(&db, &hint(&outbox(&db, command).await, "resume")).await;
+        }
+    }
+    let story = outbox(&db, &["show", &id]).await;
+    assert!(!story.ok().contains("cancel"), "{}", story.shown());
+    paste(&db, &hint(&story, "dead add")).await;
+    assert_eq!(db.count("state = 'dead'").await, 1);
 }
 
 async fn an_unnamed_handler_has_one_name_and_one_row(db: Db) {

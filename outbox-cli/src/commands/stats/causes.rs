@@ -7,7 +7,10 @@ use outbox::{
     operator::{Problem, TopicStatus},
 };
 
-use crate::show::{age, ago, counted, cut, handler, short, time, word};
+use crate::{
+    commands::topics::includes,
+    show::{age, ago, counted, cut, handler, short, time, word},
+};
 
 /// Returns a row for each problem: the topic, and a description. A cause comes before its consequences.
 pub(super) fn problems(stats: &Stats) -> Vec<Vec<String>> {
@@ -161,7 +164,7 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
     }
     for paused in &stats.paused {
         let mut routes = stats.routes.iter();
-        if routes.any(|route| route.topic == paused.topic && route.pending() > 0) {
+        if routes.any(|route| includes(&paused.topic, &route.topic) && route.pending() > 0) {
             let (name, topic) = (word(handler(&paused.topic)), word(&paused.topic));
             suggest(
                 format!("{name} is paused ({}); to resume, run", why(paused)),
@@ -210,9 +213,12 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
     for (name, topic) in topics(|route| route.unrouted && route.topic.contains('@')) {
         suggest(
             format!(
-                "{name} has copies that no relay reads; start its relay only if it has yet to handle them; if its handler was \
-                 removed, or with --to NAME if it was renamed, run"
+                "no running relay reads the copies for {name}; if its service is only stopped, start it"
             ),
+            None,
+        );
+        suggest(
+            "if you removed that handler, this deletes its copies; if you renamed it, add --to NAME to keep them:".to_owned(),
             Some(format!("unsubscribe {topic}")),
         );
     }
