@@ -34,8 +34,8 @@ impl Unrouted {
         let topic = &self.topic;
         if topic.contains('@') {
             return format!(
-                "if that subscriber was removed, end its subscription with `{command} unsubscribe {topic}`, which deletes these copies; \
-                 if it was renamed, add `--to NAME`; start a relay for it only if it has yet to handle them"
+                "if that subscriber's service is only stopped, start it; if the subscriber was removed, end its subscription with \
+                 `{command} unsubscribe {topic}`, which deletes these copies; if it was renamed, add `--to NAME` to keep them"
             );
         }
         "list a handler or a forward of that topic and version in a router, and run its relay; if one is running, compare its message \

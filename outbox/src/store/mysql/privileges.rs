@@ -56,8 +56,14 @@ pub(super) async fn current(
             Err(error) if matches!(super::code(&error), Some(1142 | 1143)) => {
                 found.lacking.push(privilege);
             }
-            // The server checks the privilege before it complains about a missing value, or about the tables behind a view.
-            Err(error) if matches!(super::code(&error), Some(1048 | 1364 | 1356)) => {
+            // The server checks the privilege before it complains about a missing value, or about the tables behind a view and
+            // their collations.
+            Err(error)
+                if matches!(
+                    super::code(&error),
+                    Some(1048 | 1364 | 1356 | 1267 | 1270 | 1271)
+                ) =>
+            {
                 found.held.push(privilege);
             }
             // A missing table is reported by the table format check instead.

@@ -56,7 +56,7 @@ fn withholding(topic: &str) -> [(&'static str, String); 3] {
         (
             "outbox_lanes",
             format!(
-                "(topic, lane, holder, held_until) VALUES ('{topic}', 1, UNHEX(MD5('other')), {later})"
+                "(topic, lane, holder, held_until) VALUES ('{topic}', 1, UNHEX(REPEAT('ab', 16)), {later})"
             ),
         ),
     ]
