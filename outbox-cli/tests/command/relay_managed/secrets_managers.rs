@@ -65,7 +65,7 @@ async fn a_slow_program_does_not_prevent_renewals(db: Db) {
     eventually(LONG, async || count(), |runs| *runs > at_start).await;
     deliver_one(&db).await;
     let log = relay.stop().await;
-    assert!(!log.contains("failed"), "{log}");
+    assert!(!log.replace("failed=0", "").contains("failed"), "{log}");
 }
 
 async fn a_hanging_program_leaves_no_process(db: Db) {

@@ -250,8 +250,6 @@ async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {
         repeated.is_some_and(|repeated| *repeated >= 1.0),
         "{told:?}"
     );
-    assert!(
-        !told.contains_key("outbox_retried_total topic=lab.task"),
-        "{told:?}"
-    );
+    let retried = told.get("outbox_retried_total topic=lab.task");
+    assert_eq!(retried, Some(&0.0), "{told:?}");
 }
