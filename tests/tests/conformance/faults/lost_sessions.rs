@@ -275,7 +275,7 @@ async fn a_session_that_ends_while_idle_is_replaced_silently(db: Db) {
         })
     };
     let ((), said) = trace::listened(run).await;
-    assert!(said.is_empty(), "{said:#?}");
+    assert_eq!(said, ["relay started", "relay stopped"]);
 }
 
 async fn a_connection_dropped_by_the_network_is_replaced_silently(db: Db) {
@@ -286,7 +286,7 @@ async fn a_connection_dropped_by_the_network_is_replaced_silently(db: Db) {
         })
     };
     let ((), said) = trace::listened(run).await;
-    assert!(said.is_empty(), "{said:#?}");
+    assert_eq!(said, ["relay started", "relay stopped"]);
 }
 
 async fn a_recreated_table_is_served_again(db: Db) {
@@ -333,7 +333,7 @@ async fn unnoticed(db: Db, change: &'static str) {
         relay.shutdown().await.expect("stops");
     };
     let ((), said) = trace::listened(run).await;
-    assert!(said.is_empty(), "{said:#?}");
+    assert_eq!(said, ["relay started", "relay stopped"]);
 }
 
 async fn a_column_that_changes_its_type_stops_no_claim(db: Db) {
