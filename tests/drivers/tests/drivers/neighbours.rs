@@ -50,8 +50,12 @@ async fn no_driver_publishes_after_sqlite_has_rolled_back() {
     tx.commit().await.expect_err("has ended");
 
     assert_eq!(refusals.len(), 3);
+    // Diesel notices the rollback itself, and refuses every further statement.
+    let of_diesel = refusals.remove(0).expect_err("would commit");
+    assert!(of_diesel.to_string().contains("rolled back"), "{of_diesel}");
     for refusal in refusals {
-        assert!(refusal.expect_err("would commit").is_not_in_transaction());
+        let error = refusal.expect_err("would commit");
+        assert!(error.is_not_in_transaction(), "{error}");
     }
     assert_eq!(db.count("1 = 1").await, 0);
 }
