@@ -27,8 +27,8 @@ const CANDIDATES: [(&str, bool); 6] = [
     ("ordered", true),
 ];
 
-/// Messages a second, and for how many seconds. The idle period includes one heartbeat.
-const LOADS: [(u32, u64); 3] = [(100, 2), (0, 10), (10, 6)];
+/// Messages a second, and for how many seconds.
+const LOADS: [(u32, u64); 3] = [(100, 2), (0, 4), (10, 6)];
 
 /// Up to this rate, all candidates run at the same time. The processors are then mostly idle.
 const LIGHT: u32 = 10;
