@@ -4,7 +4,9 @@
 use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _};
 
 use super::{
-    super::{Catalog as _, CurrentRole, MissingPrivileges, Privilege, Uses, sql::block},
+    super::{
+        Catalog as _, CurrentRole, MissingPrivileges, Privilege, Uses, mixes_collations, sql::block,
+    },
     Mysql,
 };
 use crate::{Error, error::Context as _};
@@ -59,10 +61,8 @@ pub(super) async fn current(
             // The server checks the privilege before it complains about a missing value, or about the tables behind a view and
             // their collations.
             Err(error)
-                if matches!(
-                    super::code(&error),
-                    Some(1048 | 1364 | 1356 | 1267 | 1270 | 1271)
-                ) =>
+                if matches!(super::code(&error), Some(1048 | 1364 | 1356))
+                    || mixes_collations(&error) =>
             {
                 found.held.push(privilege);
             }

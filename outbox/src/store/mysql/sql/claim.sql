@@ -31,10 +31,7 @@ ORDER BY route.n;
 -- Locks the due rows, and returns their values from before the claim.
 SELECT {{claimed_columns}}, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM `outbox` AS o FORCE INDEX (route)
-WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
-    AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
-        IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
-    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
+WHERE {{is_due_in_route}}
 ORDER BY {{index_order}}
 LIMIT ?
 FOR UPDATE SKIP LOCKED;
@@ -48,10 +45,7 @@ WHERE NOT {{is_paused(?, ?)}}
         WHERE topic = ? AND subscriber = REPLACE(?, '(unnamed)', '') AND until > UTC_TIMESTAMP(6))
     AND NOT EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ? AND ? = '')
     AND NOT EXISTS (SELECT 1 FROM `outbox_lanes` WHERE topic = ? AND subscriber = ? AND held_until > UTC_TIMESTAMP(6))
-    AND (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
-    AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
-        IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
-    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
+    AND {{is_due_in_route}}
 ORDER BY {{index_order}}
 LIMIT ?
 FOR UPDATE SKIP LOCKED;

@@ -148,6 +148,13 @@ COUNT(*), MIN(f.since), MAX(f.at), SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.t
 WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (place.topic, place.subscriber, place.lane, place.blocked_key)
     AND (o.version, o.sealed, o.share, o.phase) = (variant.version, variant.sealed, 0, <<1>>);
 
+-- name: is_due_in_route
+-- Binds a route, a cutoff and a watermark.
+(o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+    AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
+        IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
+    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01');
+
 -- name: index_order
 -- The order of the index `route` within one route and phase. See `probe` in `claim.sql` for the columns in the comment.
 /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id;
