@@ -1,4 +1,6 @@
-//! Compile-time warnings, and the lint attributes of generated items. The library's `router/check/lint.rs` has their texts, and explains the mechanism.
+//! Compile-time warnings, and the lint attributes of generated items.
+//!
+//! The library's `router/check/lint.rs` has the texts of the warnings, and explains the mechanism.
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};

@@ -18,8 +18,8 @@ pub(crate) struct Publish<'a> {
     pub(crate) generics: &'a Generics,
     /// The `where` clause of its impls.
     pub(crate) bounds: Option<TokenStream>,
-    /// The `#[allow]` attribute for its impls.
-    pub(crate) allow: Option<TokenStream>,
+    /// The `#[allow]` attributes for its impls.
+    pub(crate) allow: TokenStream,
     pub(crate) methods: bool,
     /// Whether the type is a `sealed` message. A call of a method that writes to the default outbox then does not compile.
     pub(crate) sealed: bool,

@@ -27,8 +27,8 @@ pub(crate) struct Link<'a> {
     pub(crate) krate: &'a Krate,
     pub(crate) ident: &'a Ident,
     pub(crate) generics: &'a Generics,
-    /// The `#[allow]` attribute for its impls.
-    pub(crate) allow: &'a Option<TokenStream>,
+    /// The `#[allow]` attributes for its impls.
+    pub(crate) allow: &'a TokenStream,
     /// The types that are read if this one is.
     pub(crate) reads: Vec<TokenStream>,
 }

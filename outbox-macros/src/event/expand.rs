@@ -45,10 +45,10 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
             .where_clause
             .as_ref()
             .map(|clause| quote_spanned!(span=> #clause)),
-        allow: Some(match deprecated {
+        allow: match deprecated {
             true => quote_spanned!(span=> #allows #[allow(deprecated)]),
             false => allows.clone(),
-        }),
+        },
         methods: *methods,
         sealed: false,
     };
@@ -64,7 +64,7 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
 ///
 /// An event can wrap anything that can be published. Each bound therefore has a `for`, with which the compiler checks it only where
 /// the impl is used.
-fn messages(event: &Event, allow: &Option<TokenStream>) -> TokenStream {
+fn messages(event: &Event, allow: &TokenStream) -> TokenStream {
     let Event {
         krate,
         ident,

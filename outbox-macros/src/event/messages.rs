@@ -15,8 +15,8 @@ pub(crate) struct Messages<'a> {
     pub(crate) krate: &'a Krate,
     pub(crate) ident: &'a Ident,
     pub(crate) generics: &'a Generics,
-    /// The `#[allow]` attribute for its impls.
-    pub(crate) allow: &'a Option<TokenStream>,
+    /// The `#[allow]` attributes for its impls.
+    pub(crate) allow: &'a TokenStream,
     /// Each variant, with the type of its message.
     pub(crate) variants: Vec<(&'a Ident, TokenStream)>,
 }

@@ -25,7 +25,6 @@ pub(super) fn expand(event: &Event) -> TokenStream {
     allow.extend(
         span::has_word(item, &["deprecated"]).then(|| quote_spanned!(span=> #[allow(deprecated)])),
     );
-    let allow = Some(allow);
     let (mut tokens, mut arms, mut variants) = (TokenStream::new(), Vec::new(), Vec::new());
     for (index, (variant, message)) in item.variants.iter().zip(messages).enumerate() {
         let name = &message.ident;

@@ -109,7 +109,7 @@ fn impls(
         krate,
         ident: marker,
         generics: &Generics::default(),
-        allow: &None,
+        allow: &TokenStream::new(),
         reads: vec![match is_batch {
             true => quote_spanned!(span=> in <#payload as #private::PayloadOfMany>::Taken),
             false => quote_spanned!(span=> <#payload as #private::Payload>::Message),

@@ -213,12 +213,12 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
 }
 
 /// The lint attributes for the generated items. Uses of a deprecated message should warn, but its generated impls should not.
-pub(super) fn allow(message: &Message) -> Option<TokenStream> {
+pub(super) fn allow(message: &Message) -> TokenStream {
     let (span, allows) = (over(&message.ident), &message.allows);
     let deprecated = message
         .deprecated
         .then(|| quote_spanned!(span=> #[allow(deprecated)]));
-    Some(quote!(#allows #deprecated))
+    quote!(#allows #deprecated)
 }
 
 /// Returns the topic. If the topic is invalid, returns a unique placeholder, because the router would report two empty

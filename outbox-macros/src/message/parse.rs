@@ -58,8 +58,7 @@ pub(super) struct Parsed {
     pub(super) garde: Garde,
     /// Whether the item or a part of it is `#[deprecated]`.
     pub(super) deprecated: bool,
-    /// The user's `#[allow]`s on the item, repeated on the impl that names the type of `from`,
-    /// which may be deprecated.
+    /// The user's `#[allow]`s on the item, which are repeated on the generated items.
     pub(super) allows: TokenStream,
 }
 
