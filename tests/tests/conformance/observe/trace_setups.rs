@@ -20,6 +20,7 @@ use opentelemetry_sdk::{
 };
 use outbox_tests::{
     Db, Recorder,
+    process::has_run_in_own_process,
     recorder::{TASKS, Task},
     relay,
     trace::listened,
@@ -115,26 +116,17 @@ fn a_trace_may_begin_without_tracing() {
     });
 }
 
-/// The propagator and the header hook belong to the process, so such a test runs again in one of its own. Returns true there.
-fn is_alone_without_a_propagator(test: &str) -> bool {
-    const ALONE: &str = "OUTBOX_TEST_ALONE";
-    if std::env::var_os(ALONE).is_some() {
-        outbox_tests::trace::install();
-        opentelemetry::global::set_text_map_propagator(NoopTextMapPropagator::new());
-        return true;
-    }
-    let mut program = std::process::Command::new(std::env::current_exe().expect("this program"));
-    let ran = program.arg(test).env(ALONE, "1").output().expect("starts");
-    let output = String::from_utf8_lossy(&ran.stdout);
-    assert!(output.contains("ok. 1 passed"), "{output}");
-    false
+fn remove_the_propagator() {
+    outbox_tests::trace::install();
+    opentelemetry::global::set_text_map_propagator(NoopTextMapPropagator::new());
 }
 
 #[tokio::test]
 async fn a_missing_propagator_is_reported_once() {
-    if !is_alone_without_a_propagator("a_missing_propagator_is_reported_once") {
+    if has_run_in_own_process() {
         return;
     }
+    remove_the_propagator();
     let ((), log) = listened(|| async {
         let db = Db::sqlite().await;
         for _ in 0..2 {
@@ -158,9 +150,10 @@ async fn a_missing_propagator_is_reported_once() {
 /// To the library, another version of OpenTelemetry is a propagator that it cannot see. These are the manual's hooks.
 #[test]
 fn the_hooks_carry_a_trace_that_the_library_cannot_see() {
-    if !is_alone_without_a_propagator("the_hooks_carry_a_trace_that_the_library_cannot_see") {
+    if has_run_in_own_process() {
         return;
     }
+    remove_the_propagator();
     outbox::publish::set_header_hook(|headers| {
         let mut carrier = HashMap::new();
         TraceContextPropagator::new().inject_context(&Span::current().context(), &mut carrier);
