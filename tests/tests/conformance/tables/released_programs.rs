@@ -473,7 +473,10 @@ async fn fewer_messages_die_than_with_the_latest_release_alone(db: Db, old: &str
     // A dead letter blocks its key, so it is redriven at once.
     let mut died = [0, 0];
     within(10 * LONG, async {
-        while db.count("1 = 1").await + released.count("1 = 1").await > 0 {
+        // The released fleet may keep killing the messages that are redriven, so it need only run until it has lost as many.
+        while db.count("1 = 1").await > 0
+            || (died[1] < died[0] && released.count("1 = 1").await > 0)
+        {
             for (db, died) in [&db, &released].into_iter().zip(&mut died) {
                 let redriven =
                     each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
