@@ -11,6 +11,7 @@ use crate::support::{all_delivered, subscribers};
 on_every_database![
     naming_only_the_new_handler_sends_each_mail_once,
     naming_a_deployed_handler_warns_with_a_command_that_ends_the_duplicates,
+    a_rename_in_the_steps_of_the_manual_sends_each_mail_once,
     a_subscriber_of_another_service_causes_no_warning,
 ];
 
@@ -106,6 +107,31 @@ async fn naming_a_deployed_handler_warns_with_a_command_that_ends_the_duplicates
     assert!(
         warning.contains("`outbox unsubscribe lab.task@ --to=mail`"),
         "{warning}"
+    );
+}
+
+async fn a_rename_in_the_steps_of_the_manual_sends_each_mail_once(db: Db) {
+    let ((), log) = listened(move || async move {
+        let (db, mails) = (db.reopened().await, Recorder::succeeding());
+        let old = relay!(db, deployed::ROUTER, mails).spawn();
+        sign_ups(&db, "none").await;
+        old.shutdown().await.expect("stops");
+        db.publish_all(&Task::numbered(3)).await;
+        let new = relay!(db, both_named::ROUTER, mails).spawn();
+        db.publish_all(&Task::numbered(3)).await;
+        mails.started(9).await;
+        each!(db, pool => db.outbox().hand_over(pool, "lab.task@", "mail").await)
+            .expect("transfers");
+        all_delivered(&db).await;
+        new.shutdown().await.expect("stops");
+        assert_eq!(mails.calls().len(), 9);
+    })
+    .await;
+    assert!(
+        renames(&log)
+            .iter()
+            .any(|it| it.contains("lab.task@ --to=mail")),
+        "{log:#?}"
     );
 }
 
