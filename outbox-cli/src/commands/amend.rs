@@ -29,7 +29,7 @@ macro_rules! in_transaction {
             }
             Pool::Replicated(..) => {
                 let why = "this command does not support a URL with several hosts; use the URL of the primary";
-                return Err(Failure::Usage(with_options(why)));
+                return Err(Failure::Usage(why.to_owned()));
             }
             Pool::Sqlite(pool) => {
                 let mut $tx = pool.begin_with("BEGIN IMMEDIATE").await?;

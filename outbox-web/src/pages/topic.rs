@@ -1,8 +1,6 @@
 //! The page of one topic: its traffic, flow, counts, blocked keys and dead letters, and the pause form.
 
-use std::collections::BTreeSet;
-
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Extension,

@@ -71,14 +71,14 @@ impl Outbox {
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
         match store.migrate().await {
-            // The names may be taken by the outbox's own tables.
+            // The names may be taken by the outbox's own tables, whose history is empty.
             Err(error)
-                if error.is_config() && store.versions().await.is_ok_and(|it| it.is_empty()) =>
+                if error.is_config()
+                    && error.to_string().contains("already exists")
+                    && store.versions().await.is_ok_and(|it| it.is_empty()) =>
             {
-                let cause = Box::pin(store.admin().has_empty_history()).await;
-                Err(cause
-                    .filter(|_| error.to_string().contains("already exists"))
-                    .unwrap_or(error))
+                let cause = Box::pin(store.admin().empty_history_error()).await;
+                Err(cause.unwrap_or(error))
             }
             migrated => migrated,
         }

@@ -96,8 +96,11 @@ impl Claimer<'_> {
         }
     }
 
-    /// Whether the probe that begins now needs no second one after its claims. A due row hides the delayed rows of its route, so that
-    /// requires an earlier probe whose `next` is still ahead. After a timer, a retry may be hidden, or another process may be publishing.
+    /// Whether the time of the next delayed row is already known, so that no second probe has to follow this round's claims.
+    ///
+    /// A probe sees only the first row of each route, so a due row hides the delayed ones behind it. The time is known if an earlier probe
+    /// has found it, and a publish began this round. A round that a timer began always gets a second probe, because a retry may be hidden,
+    /// or another process may be publishing.
     pub(super) fn keeps_next(&self) -> bool {
         let unprobed = &self.unprobed;
         self.run.skips_second_probe()

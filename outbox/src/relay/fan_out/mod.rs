@@ -218,7 +218,8 @@ impl<'r> FanningOut<'r> {
         }
     }
 
-    /// Fans out the announced messages, and has the copies claimed. On Postgres, a notification announces them. Returns false if a probe has to follow.
+    /// Fans out the announced messages, and has the copies claimed. On Postgres, a notification announces them.
+    /// Returns false if a probe has to follow.
     async fn all_announced(&mut self) -> Result<bool, Error> {
         let (setup, announced) = (&self.run.setup, std::mem::take(&mut self.announced));
         if announced.is_empty()

@@ -13,6 +13,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use futures_util::future::BoxFuture;
 use tokio::{
     sync::{Mutex, Semaphore, mpsc},
     task::JoinHandle,
@@ -191,23 +192,20 @@ pub(super) fn spawn(
     common: Common,
 ) -> JoinHandle<Result<Counts, Error>> {
     let table = setup.outbox.settings().table.to_string();
-    match (many, mode) {
-        (None, Mode::Serve) => {
-            spawn_boxed(logged(table, Box::pin(Run::begin(setup, mode, common).1)))
-        }
-        (None, Mode::Drain) => spawn_boxed(Run::begin(setup, mode, common).1),
-        (Some(builder), Mode::Serve) => spawn_boxed(logged(
-            table,
-            Box::pin(many::run(setup, builder, mode, common)),
-        )),
-        (Some(builder), Mode::Drain) => spawn_boxed(many::run(setup, builder, mode, common)),
+    let run: BoxFuture<'static, _> = match many {
+        None => Box::pin(Run::begin(setup, mode, common).1),
+        Some(builder) => Box::pin(many::run(setup, builder, mode, common)),
+    };
+    match mode {
+        Mode::Serve => spawn_boxed(logged(table, run)),
+        Mode::Drain => spawn_boxed(run),
     }
 }
 
 /// Logs the start and the end of a relay that serves. A drain is often repeated, and its caller gets the counts.
 async fn logged(
     table: String,
-    run: futures_util::future::BoxFuture<'static, Result<Counts, Error>>,
+    run: BoxFuture<'static, Result<Counts, Error>>,
 ) -> Result<Counts, Error> {
     tracing::info!(table, "relay started");
     crate::publish::trace_context::check_propagator();

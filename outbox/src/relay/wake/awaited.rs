@@ -91,7 +91,7 @@ impl Awaited {
         }
     }
 
-    /// A fan-out does not report its messages, and the polls for them end when a copy is claimed.
+    /// A fan-out does not say which messages it has copied. If the relay awaits none, they came from another process.
     pub(super) fn fanned_out(&mut self, now: Instant) {
         if self.writes.is_empty() {
             self.surprised_at = now;

@@ -50,7 +50,7 @@ impl Admin {
     }
 
     /// Returns the error for an empty history, if that is why a migration has found the tables' names taken.
-    pub(crate) async fn has_empty_history(&self) -> Option<Error> {
+    pub(crate) async fn empty_history_error(&self) -> Option<Error> {
         let found = self.outboxes().await.ok().filter(|it| it.has_own)?;
         Some(empty_history(&self.outbox.settings().table, found.dialect))
     }
