@@ -299,8 +299,8 @@ pub(crate) struct Pause {
 
 /// Resume a paused topic
 ///
-/// Relays resume the topic within one poll interval. --all only undoes `outbox pause --all`: topics that you paused by name stay
-/// paused.
+/// Relays resume the topic within one poll interval. Resuming a topic also ends the pauses of its subscribers; to resume only one,
+/// name it as TOPIC@NAME. --all only undoes `outbox pause --all`: topics that you paused by name stay paused.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -404,8 +404,8 @@ pub(crate) struct Subscribers {
 
 /// End a subscription, or transfer its messages to another subscriber
 ///
-/// The subscriber's pending messages are deleted, unless you transfer them. A service that still has the handler subscribes again the
-/// next time it starts.
+/// The subscriber's pending messages are deleted, unless you transfer them, and it gets no later ones. A service that still has the
+/// handler subscribes again the next time it starts.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:

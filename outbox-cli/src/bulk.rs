@@ -96,7 +96,7 @@ pub(crate) fn confirm(verb: &Verb, count: u64, yes: bool) -> Result<(), Failure>
     if yes {
         return Ok(());
     }
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+    if !has_terminal() {
         return Err(Failure::Usage(format!(
             "this would {} {}, but there is no terminal to ask for confirmation; add --yes to confirm",
             verb.does,
@@ -104,6 +104,10 @@ pub(crate) fn confirm(verb: &Verb, count: u64, yes: bool) -> Result<(), Failure>
         )));
     }
     answer(&format!("{} {}", verb.does, messages(count)))
+}
+
+pub(crate) fn has_terminal() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 /// Asks a yes/no question on the terminal, and fails unless the answer is yes.

@@ -6,7 +6,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::{print, tell},
+    show::{print, tell, word},
 };
 
 pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failure> {
@@ -46,7 +46,22 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
     let Some(topic) = &args.what.topic else {
         return resume_all(database).await;
     };
+    let before = topics::stats(database).await;
     let resumed = database.outbox.resume(&database.handle, topic).await?;
+    for pause in before
+        .iter()
+        .flat_map(|stats| topics::paused_subscribers(stats, topic))
+    {
+        let subscriber = word(&pause.topic);
+        let reason = pause
+            .reason
+            .as_deref()
+            .map(|it| format!(" --reason {}", word(it)));
+        tell(&format!(
+            "this has also ended the separate pause of {subscriber}; to pause it again: {OUTBOX} pause {subscriber}{}",
+            reason.unwrap_or_default()
+        ));
+    }
     let stats = topics::stats(database).await;
     let waits = stats.as_ref().is_ok_and(|stats| stats.all_paused.is_some());
     match (resumed, waits) {

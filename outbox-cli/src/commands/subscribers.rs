@@ -111,11 +111,20 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
         (false, None) => outbox.unsubscribe(&database.handle, &args.subscriber),
     };
     let count = bulk().dry_run(true).await?;
+    let misses_messages = !args.all && args.to.is_none();
+    if misses_messages && !args.yes {
+        tell(&format!(
+            "this ends the subscription: {subscriber} never gets the messages that are published until its relay starts again"
+        ));
+    }
     if args.dry_run {
         return print(&format!("{} would be {}", messages(count), verb.done));
     }
     if count > 0 && !args.all {
         bulk::confirm(&verb, count, args.yes)?;
+    } else if misses_messages && !args.yes && bulk::has_terminal() {
+        // A script has never needed --yes for a subscriber without messages.
+        bulk::answer("end the subscription")?;
     }
     let changed = bulk().await?;
     print(&format!(

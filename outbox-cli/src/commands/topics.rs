@@ -1,6 +1,6 @@
 //! Looks up topics in the statistics, to help with a mistyped topic name.
 
-use outbox::Stats;
+use outbox::{Stats, operator::Paused};
 
 use crate::{database::Database, failure::Failure, show::word};
 
@@ -21,11 +21,27 @@ pub(super) fn includes(name: &str, topic: &str) -> bool {
     topic == name || topic.split_once('@').is_some_and(|(it, _)| it == name)
 }
 
-/// Returns an argument of `outbox resume` for each pause that stops this topic or subscriber.
+/// Returns the arguments of the `outbox resume` commands that let this topic or subscriber continue.
 pub(super) fn pauses_of(stats: &Stats, topic: &str) -> Vec<String> {
     let all = stats.all_paused.iter().map(|_| "--all".to_owned());
-    let by_name = stats.paused.iter().filter(|it| includes(&it.topic, topic));
-    all.chain(by_name.map(|it| word(&it.topic))).collect()
+    let by_name = stats.paused.iter().find(|it| includes(&it.topic, topic));
+    // Resuming the whole topic would also end the pauses that its subscribers have for other reasons.
+    let narrowest = by_name.map(
+        |pause| match paused_subscribers(stats, &pause.topic).next() {
+            Some(_) => word(topic),
+            None => word(&pause.topic),
+        },
+    );
+    all.chain(narrowest).collect()
+}
+
+/// The pauses that subscribers of this topic have of their own. Resuming the topic ends them too.
+pub(super) fn paused_subscribers<'s>(
+    stats: &'s Stats,
+    topic: &str,
+) -> impl Iterator<Item = &'s Paused> {
+    let pauses = stats.paused.iter();
+    pauses.filter(move |it| it.topic != topic && includes(topic, &it.topic))
 }
 
 /// Lists the topics that have dead letters, unless `topic` is one of them.

@@ -19,6 +19,7 @@ on_every_database! {
         a_forgotten_table_is_named_and_a_second_outbox_is_reported,
         copies_without_a_reader_come_with_the_command_that_ends_them,
         hints_for_a_copy_end_the_right_pause_and_spare_other_copies,
+        a_subscriber_does_not_lose_its_own_pause_unnoticed,
         an_unnamed_handler_has_one_name_and_one_row,
     ],
     sqlite: [usual_guesses_lead_to_the_right_command],
@@ -227,6 +228,34 @@ async fn hints_for_a_copy_end_the_right_pause_and_spare_other_copies(db: Db) {
     assert!(!story.ok().contains("cancel"), "{}", story.shown());
     paste(&db, &hint(&story, "dead add")).await;
     assert_eq!(db.count("state = 'dead'").await, 1);
+}
+
+async fn a_subscriber_does_not_lose_its_own_pause_unnoticed(db: Db) {
+    drop(relay!(db, TASKS, Recorder::succeeding()));
+    let relay = relay!(db, ONLY_CRM, Recorder::succeeding());
+    // This id stays with the copy of the unnamed handler.
+    let id = db.publish(&Task::named("copied")).await.id.to_string();
+    relay.drain().await.expect("drains");
+    let pauses = async || {
+        let stats = each!(db, pool => Outbox::default().stats(pool).await).expect("counts");
+        let pauses = stats.paused.into_iter().map(|it| (it.topic, it.reason));
+        pauses.collect::<Vec<_>>()
+    };
+    let rebuild = ["pause", "lab.task@crm", "--reason", "crm's rebuild"];
+    outbox(&db, &rebuild).await.ok();
+    let only_crm = pauses().await;
+
+    outbox(&db, &["pause", "lab.task"]).await.ok();
+    paste(&db, &hint(&outbox(&db, &["show", &id]).await, "resume")).await;
+    assert_eq!(pauses().await, only_crm);
+
+    outbox(&db, &["pause", "lab.task"]).await.ok();
+    let stats = outbox(&db, &["stats"]).await;
+    stats.has("also ends the separate pause of lab.task@crm");
+    let resumed = paste(&db, &hint(&stats, "resume")).await;
+    assert_eq!(pauses().await, []);
+    paste(&db, &hint(&resumed, "pause")).await;
+    assert_eq!(pauses().await, only_crm);
 }
 
 async fn an_unnamed_handler_has_one_name_and_one_row(db: Db) {

@@ -8,7 +8,9 @@ use std::{
 };
 
 use outbox_tests::{
-    Db, on_every_database,
+    Db, Recorder, on_every_database,
+    recorder::Task,
+    relay,
     wait::{LONG, within},
 };
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -17,6 +19,7 @@ use crate::{command, settled};
 
 on_every_database![
     a_bulk_change_asks_for_confirmation,
+    ending_a_subscription_without_messages_asks_for_confirmation,
     terminals_get_colours_unless_no_color_is_set,
 ];
 
@@ -39,6 +42,22 @@ async fn a_bulk_change_asks_for_confirmation(db: Db) {
     let none = ["purge", "--dead", "1s", "--yes"];
     let (code, shown) = on_terminal(&db, &none, "", &[]).await;
     assert!(code == 3 && !shown.contains("[y/N]"), "{shown}");
+}
+
+#[outbox::handler(subscriber = "search")]
+async fn index(_: Task) {}
+
+static SEARCH: outbox::Router<Recorder> = outbox::router![index];
+
+async fn ending_a_subscription_without_messages_asks_for_confirmation(db: Db) {
+    drop(relay!(db, SEARCH, Recorder::succeeding()));
+    let args = ["unsubscribe", "lab.task@search"];
+    let (code, shown) = on_terminal(&db, &args, "n\n", &[]).await;
+    assert_eq!(code, 2, "{shown}");
+    assert!(shown.contains("never gets the messages"), "{shown}");
+    let (code, shown) = on_terminal(&db, &args, "y\n", &[]).await;
+    assert_eq!(code, 0, "{shown}");
+    assert!(shown.contains("has ended"), "{shown}");
 }
 
 async fn terminals_get_colours_unless_no_color_is_set(db: Db) {

@@ -8,7 +8,7 @@ use outbox::{
 };
 
 use crate::{
-    commands::topics::includes,
+    commands::topics::{includes, paused_subscribers},
     show::{age, ago, counted, cut, handler, short, time, word},
 };
 
@@ -166,10 +166,16 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
         let mut routes = stats.routes.iter();
         if routes.any(|route| includes(&paused.topic, &route.topic) && route.pending() > 0) {
             let (name, topic) = (word(handler(&paused.topic)), word(&paused.topic));
-            suggest(
-                format!("{name} is paused ({}); to resume, run", why(paused)),
-                Some(format!("resume {topic}")),
-            );
+            let others = paused_subscribers(stats, &paused.topic).map(|it| word(&it.topic));
+            let text = match others.collect::<Vec<_>>().join(", ").as_str() {
+                "" => format!("{name} is paused ({}); to resume, run", why(paused)),
+                others => format!(
+                    "{name} is paused ({}); to resume one subscriber, name it as {}@NAME; this also ends the separate pause of {others}:",
+                    why(paused),
+                    paused.topic
+                ),
+            };
+            suggest(text, Some(format!("resume {topic}")));
         }
     }
     for (name, topic) in topics(|route| route.held_up > 0) {
@@ -218,7 +224,7 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
             None,
         );
         suggest(
-            "if you removed that handler, this deletes its copies; if you renamed it, add --to NAME to keep them:".to_owned(),
+            "if you removed that handler, this deletes its copies, and it gets no new ones; if you renamed it, add --to NAME:".to_owned(),
             Some(format!("unsubscribe {topic}")),
         );
     }

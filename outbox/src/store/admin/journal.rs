@@ -201,7 +201,7 @@ pub struct JournalEntry {
     /// Any other criteria by which messages were selected, as JSON. For a correction, it has `old_topic` if the topic was changed,
     /// and `new_headers`, a list of names, if the headers were replaced.
     pub filter: Option<String>,
-    /// The number of affected messages.
+    /// The number of affected messages. A pause counts as one, and so does each subscription that begins or ends.
     pub count: u64,
     /// The reason that the operator gave.
     pub reason: Option<String>,
