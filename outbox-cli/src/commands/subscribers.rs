@@ -112,7 +112,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     };
     let count = bulk().dry_run(true).await?;
     let misses_messages = !args.all && args.to.is_none();
-    if misses_messages && !args.yes {
+    if misses_messages && (args.dry_run || (!args.yes && bulk::has_terminal())) {
         tell(&format!(
             "this ends the subscription: {subscriber} never gets the messages that are published until its relay starts again"
         ));

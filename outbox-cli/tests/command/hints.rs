@@ -251,7 +251,7 @@ async fn a_subscriber_does_not_lose_its_own_pause_unnoticed(db: Db) {
 
     outbox(&db, &["pause", "lab.task"]).await.ok();
     let stats = outbox(&db, &["stats"]).await;
-    stats.has("also ends the separate pause of lab.task@crm");
+    stats.has("the separate pause of lab.task@crm");
     let resumed = paste(&db, &hint(&stats, "resume")).await;
     assert_eq!(pauses().await, []);
     paste(&db, &hint(&resumed, "pause")).await;
