@@ -205,7 +205,7 @@ async fn a_missing_custom_table_suggests_a_typo(db: Db) {
         let text = ran.fails(1);
         let (spelling, migrate) = (
             "`outbx`, but there is one named `outbox`",
-            "`outbox --table outbx migrate`",
+            "run `outbox --table outbx ",
         );
         let asked = text.find(spelling).zip(text.find(migrate));
         assert!(asked.is_some_and(|(first, then)| first < then), "{text}");

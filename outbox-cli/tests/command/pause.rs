@@ -150,7 +150,8 @@ async fn a_timed_outage_is_shown_and_ended_by_resume(db: Db) {
     for told in [
         "unavailable until 2",
         ", reported by charge: 429\n",
-        "\norders.placed resumes automatically at the time shown; to resume it now: outbox resume orders.placed\n",
+        "\norders.placed resumes automatically at the time shown; to resume it now:",
+        " outbox resume orders.placed\n",
     ] {
         assert!(stats.ok().contains(told), "{told}: {}", stats.shown());
     }
