@@ -30,6 +30,10 @@ const OFFERED_FOR: u32 = 3;
 /// A relay acquires a lane that it has declined once the others have had twice that many polls, and this much more time.
 const UNWANTED_AFTER: Duration = Duration::from_secs(2);
 
+/// A relay holds a lane for this many polls before it passes it on as declined. The relay that declined it before would otherwise miss
+/// the handover between two of its polls, conclude that no peer wants the lane, and use up the attempts of its messages.
+const HELD_FOR: u32 = 2;
+
 /// How long a topic stops following its leader after the leader's holder has refused a lane. That relay is probably an older release.
 const UNALIGNED_FOR: Duration = Duration::from_secs(600);
 
@@ -176,7 +180,9 @@ impl LaneHolder<'_> {
         let taken = with_session!(self.connection, "acquiring lanes", |session| session
             .acquire_lanes(id, &ids, hold))?;
         for (topic, lane) in taken.iter().map(|n| lanes[*n]) {
-            self.topics[topic].lanes[lane] = Lane::Taken(Instant::now());
+            let now = Instant::now();
+            self.topics[topic].lanes[lane] = Lane::Taken(now);
+            self.topics[topic].seen_held_at[lane] = now + HELD_FOR * self.poll;
         }
         Ok(taken)
     }
@@ -291,11 +297,13 @@ impl LaneHolder<'_> {
                 holding.share.distance(*lane),
             )
         });
+        let now = Instant::now();
         for (rank, lane) in held.into_iter().enumerate() {
+            let is_too_early = declined[lane] && now < holding.seen_held_at[lane];
             holding.lanes[lane] = if !declined[lane] && (rank < holding.share.lanes || !may_release)
             {
                 Lane::Held
-            } else if in_flight[lane] > 0 {
+            } else if in_flight[lane] > 0 || is_too_early {
                 // A call may hang in a declined lane. Its other keys are claimed after every second poll.
                 match declined[lane] && may_be_sound && holding.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,

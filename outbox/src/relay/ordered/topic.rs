@@ -59,6 +59,8 @@ pub(super) struct Topic {
     pub(super) next_listing_at: Instant,
     pub(super) share: LaneShare,
     pub(super) keeps_surplus_until: Instant,
+    /// For each lane, when the other relays have seen that this one holds it.
+    pub(super) seen_held_at: [Instant; LANES],
     /// From this time on, the topic holds the same lanes as the leader of its group.
     pub(super) follows_from: Instant,
     /// The lanes and keys' queues whose last claim failed.
@@ -150,6 +152,7 @@ impl Topic {
             full_scan_at: Instant::now(),
             next_listing_at: Instant::now(),
             keeps_surplus_until: Instant::now(),
+            seen_held_at: [Instant::now(); LANES],
             follows_from: Instant::now(),
             backoffs: Backoffs::default(),
             prefetch: [LanePrefetch::new(Instant::now(), setup.store.lanes_at_once()); LANES],

@@ -275,3 +275,21 @@ fn a_lane_does_not_circle_among_relays_that_are_cut_off() {
     // This seed draws three such relays of four, and a topic on which the fourth is idle.
     broken_replicas(&mut fleet(242_115_849));
 }
+
+/// A broken relay can fail with a lane and pass it on between two polls of the relay that offered it.
+#[test]
+fn a_lane_passes_three_broken_relays_whenever_they_poll() {
+    for seed in 0..20 {
+        RANDOM.set(Some(seed));
+        let mut fleet = Fleet::new(Settings::usual(vec![ORDERED], true), 0);
+        let relays = fleet.start_several(4);
+        let defects = relays[..3].iter().map(|id| (*id, Defect::Errors));
+        locked(&fleet.checker).defects.extend(defects);
+        fleet.wait(millis(15_000));
+        for _ in 0..2 {
+            let key = format!("key-{}", below(40));
+            fleet.publish(ORDERED, &key, Kind::Healthy, Duration::ZERO);
+        }
+        fleet.within(RESCUE, Fleet::is_empty);
+    }
+}
