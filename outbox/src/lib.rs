@@ -49,12 +49,10 @@ mod schedule;
 
 // The operator's API, and code that all other modules use.
 mod cause;
-mod collect;
 mod config;
 mod error;
 mod meter;
 pub mod operator;
-mod sorted;
 
 // The documentation of these two modules links to pages of the manual.
 #[cfg(feature = "testing")]

@@ -3,12 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::stats::{RouteStats, Stats};
-use crate::{
-    LiveRelay,
-    row::route::Queue,
-    sorted::{VecMap, inserted},
-    store::RecentWork,
-};
+use crate::{LiveRelay, row::route::Queue, store::RecentWork};
 
 /// Messages that have been due for this long are a backlog. Shorter waits are normal in a burst.
 pub(super) const BEHIND: Duration = Duration::from_secs(10);
@@ -62,7 +57,7 @@ impl Stats {
 }
 
 pub(super) fn add_up(relays: &[LiveRelay], routes: &[RouteStats]) -> BTreeMap<String, Activity> {
-    let mut queues = VecMap::<_, (Vec<_>, Vec<_>)>::new();
+    let mut queues = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for work in relays.iter().flat_map(|relay| &relay.activity) {
         let queue = Queue {
             topic: &work.topic,
@@ -76,11 +71,10 @@ pub(super) fn add_up(relays: &[LiveRelay], routes: &[RouteStats]) -> BTreeMap<St
             routes.push(route);
         }
     }
-    inserted(
-        queues
-            .into_iter()
-            .map(|(name, (work, routes))| (name, Activity::of(&work, &routes))),
-    )
+    queues
+        .into_iter()
+        .map(|(name, (work, routes))| (name, Activity::of(&work, &routes)))
+        .collect()
 }
 
 impl Activity {

@@ -115,10 +115,11 @@ async fn describe(
     around: &Around<'_>,
 ) -> Result<Vec<HeldUpKey>, sqlx::Error> {
     let firsts = admin.first_in_queues(queues).await?;
-    let ids = Vec::from_iter(firsts.values().map(|first| first.id));
+    let ids: Vec<_> = firsts.values().map(|first| first.id).collect();
     let rows = admin.messages(&ids).await?.into_iter();
-    let blocking =
-        Vec::from_iter(rows.filter_map(|row| Some((*firsts.get(&row.key_queue()?)?, row))));
+    let blocking: Vec<_> = rows
+        .filter_map(|row| Some((*firsts.get(&row.key_queue()?)?, row)))
+        .collect();
     let predecessors = predecessors(admin, &blocking).await?;
     let keys = blocking.into_iter().map(|(first, row)| {
         let (last, predecessor) = (row.errors.last(), predecessors.get(&row.id));
@@ -155,7 +156,7 @@ async fn predecessors(
     }
     let mut found = BTreeMap::new();
     for (queue, firsts) in by_queue {
-        let keys = Vec::from_iter(firsts.keys().copied());
+        let keys: Vec<_> = firsts.keys().copied().collect();
         let until = firsts
             .values()
             .map(|first| first.position.0)
@@ -169,7 +170,7 @@ async fn predecessors(
                 successors.insert(earlier.id(), first.id);
             }
         }
-        let ids = Vec::from_iter(successors.keys().copied());
+        let ids: Vec<_> = successors.keys().copied().collect();
         if !ids.is_empty() {
             let rows = admin.messages(&ids).await?.into_iter();
             found.extend(rows.map(|row| (successors[&row.id], row)));

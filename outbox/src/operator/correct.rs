@@ -17,7 +17,6 @@ use crate::{
         topic::{self, MAX_TOPIC},
     },
     seal::Sealer,
-    sorted::inserted,
     store::{Corrected, Depth, Entry, Target},
     version::Lineage,
 };
@@ -343,7 +342,7 @@ fn check_headers(
         return Err(refused("headers", reason));
     }
     let headers = headers.into_iter();
-    Ok(inserted(headers.map(|(name, value)| (name, value.into()))))
+    Ok(headers.map(|(name, value)| (name, value.into())).collect())
 }
 
 fn check_payload(json: &str, limit: usize) -> Result<(String, Depth), Error> {

@@ -391,11 +391,10 @@ impl Outbox {
 }
 
 pub(super) fn none_missing(tables: &[(String, bool)]) -> Result<(), Error> {
-    let missing = Vec::from_iter(
-        tables
-            .iter()
-            .filter_map(|(name, is_missing)| is_missing.then_some(name.as_str())),
-    );
+    let missing: Vec<_> = tables
+        .iter()
+        .filter_map(|(name, is_missing)| is_missing.then_some(name.as_str()))
+        .collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -1,16 +1,14 @@
 //! The status and problems of each topic, aggregated over its versions.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
 
 use uuid::Uuid;
 
 use super::{Activity, Bottleneck, Endpoint, EndpointRole, Paused, RouteStats, Stats, Unavailable};
-use crate::{
-    collect::CollectVec as _,
-    row::route::Queue,
-    sorted::{VecMap, VecSet},
-    store::pause_of,
-};
+use crate::{row::route::Queue, store::pause_of};
 
 /// The counts and problems of a topic or a subscriber, for all versions together. Returned by [`Stats::topics`].
 #[derive(Debug, Clone, Default)]
@@ -122,7 +120,7 @@ impl Stats {
     }
 
     fn listed(&self, name_of: fn(&str) -> &str) -> Vec<TopicStatus<'_>> {
-        let mut topics = VecMap::new();
+        let mut topics = BTreeMap::new();
         let served = self.relays.iter().flat_map(|relay| &relay.routes);
         // The copies for an unnamed handler, `topic@`, are listed only while there are some.
         let served = served
@@ -169,7 +167,7 @@ impl Stats {
                 topic.paused = Some(paused);
             }
         }
-        let mut topics = topics.into_values().collect_vec();
+        let mut topics: Vec<_> = topics.into_values().collect();
         // A relay can receive a topic that it does not deliver, and a failing source may not have stored any message yet.
         for source in self.relays.iter().flat_map(|relay| &relay.endpoints) {
             if source.error.is_some()
@@ -197,8 +195,8 @@ impl Stats {
 
 /// Adds what the live relays report about each topic.
 fn add_reports<'s>(topics: &mut [TopicStatus<'s>], stats: &'s Stats) {
-    let (mut consumers, mut outages) = (VecMap::new(), VecMap::new());
-    let mut sources = VecSet::<&Endpoint>::new();
+    let (mut consumers, mut outages) = (BTreeMap::new(), BTreeMap::new());
+    let mut sources = BTreeSet::<&Endpoint>::new();
     for relay in &stats.relays {
         outages.extend(
             relay
@@ -228,7 +226,7 @@ fn add_reports<'s>(topics: &mut [TopicStatus<'s>], stats: &'s Stats) {
             .iter()
             .copied()
             .filter(|source| source.topic == queue.0)
-            .collect_vec();
+            .collect::<Vec<_>>();
         // A destination can be unavailable before the first message is published.
         topic.unavailable = topic.unavailable.or(outages.get(topic.name).copied());
     }
@@ -282,6 +280,6 @@ impl<'s> TopicStatus<'s> {
             (Problem::Paused, self.paused.is_some()),
         ];
         let found = all.into_iter().filter(|(_, is_there)| *is_there);
-        found.map(|(problem, _)| problem).collect_vec()
+        found.map(|(problem, _)| problem).collect()
     }
 }

@@ -9,7 +9,6 @@ use crate::{
     Error, Outbox, Retention,
     error::Context as _,
     operator::retention::{Purging, Step},
-    sorted::inserted,
     store::{self, DatabasePool, Entry, Session, Store},
 };
 
@@ -205,7 +204,7 @@ fn filter(ages: &Retention) -> String {
         let seconds = age?.as_secs();
         Some((format!("{what}_seconds"), seconds.into()))
     });
-    serde_json::Value::Object(inserted(ages)).to_string()
+    serde_json::Value::Object(ages.collect()).to_string()
 }
 
 struct ByHand {

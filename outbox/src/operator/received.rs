@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     Error, Outbox,
-    collect::CollectVec as _,
     error::Context as _,
-    sorted::inserted,
     source::UNROUTED,
     store::{self, DatabasePool, EndpointRole, LiveRelay, SourceStats},
 };
@@ -28,10 +26,7 @@ impl Outbox {
             .await
             .context("listing received topics")?;
         topics.retain(|_, topic| topic.is_received);
-        Ok(topics
-            .into_keys()
-            .chain([UNROUTED.to_owned()])
-            .collect_vec())
+        Ok(topics.into_keys().chain([UNROUTED.to_owned()]).collect())
     }
 }
 
@@ -40,7 +35,7 @@ pub(super) fn with_errors(
     sources: Vec<(String, SourceStats)>,
     relays: &[LiveRelay],
 ) -> BTreeMap<String, SourceStats> {
-    let mut sources: BTreeMap<_, _> = inserted(sources);
+    let mut sources: BTreeMap<_, _> = sources.into_iter().collect();
     let endpoints = relays.iter().flat_map(|relay| &relay.endpoints);
     for endpoint in endpoints.filter(|endpoint| endpoint.role == EndpointRole::Source) {
         let source = sources.entry(endpoint.name.clone()).or_default();

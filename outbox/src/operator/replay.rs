@@ -124,7 +124,9 @@ impl Replay {
         self.until = Some(admin.clock().await.context(DOING)?);
         let counts = admin.stats(Some(1)).await.context(DOING)?;
         let routes = counts.into_iter().map(|count| count.route);
-        let routes = Vec::from_iter(routes.filter(|route| route.queue.topic == to.topic));
+        let routes: Vec<_> = routes
+            .filter(|route| route.queue.topic == to.topic)
+            .collect();
         let mut left = VecDeque::new();
         let mut scan = |is_of: &dyn Fn(Queue<&str>) -> bool, phases: [Phase; 2], is_its_own| {
             for route in routes.iter().filter(|route| is_of(route.queue.borrowed())) {

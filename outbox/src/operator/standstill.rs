@@ -105,7 +105,7 @@ impl HeldLanes {
             holder: Uuid::now_v7(),
             renewed_at: Instant::now(),
         };
-        let lanes = Vec::from_iter(0..LANES);
+        let lanes: Vec<_> = (0..LANES).collect();
         let mut session = store.open(TIMEOUT.into()).await?;
         let taken = session
             .take_lanes(held.holder, queue, &lanes, Self::HOLD)
@@ -141,7 +141,7 @@ impl HeldLanes {
     /// Lets relays take the lanes. If this fails, the lanes expire on their own.
     pub(super) async fn release(self, store: &dyn Store) {
         if let Ok(mut session) = store.open(TIMEOUT.into()).await {
-            let (queue, lanes) = (self.queue.borrowed(), Vec::from_iter(0..LANES));
+            let (queue, lanes) = (self.queue.borrowed(), (0..LANES).collect::<Vec<_>>());
             let _ = session.leave_lanes(self.holder, queue, &lanes).await;
             session.close().await;
         }

@@ -18,11 +18,9 @@ use super::{
 };
 use crate::{
     Error, LiveRelay, Outbox, Paused, Unavailable,
-    collect::CollectVec as _,
     error::Context as _,
     meter,
     row::route::{Queue, Route},
-    sorted::SortShared as _,
     store::{
         self, ALL, DatabasePool, FailingCount, OutboxStatus, RouteCount, SourceStats, Store,
         pause_of,
@@ -267,7 +265,7 @@ impl StatsQuery {
                 .is_some_and(|topic| topic.is_ordered);
             routes.push(RouteStats::new(name, sum, self.limit, is_paused, outage));
         }
-        paused.sort_shared_by(|a, b| a.topic.cmp(&b.topic));
+        paused.sort_by(|a, b| a.topic.cmp(&b.topic));
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
         let stats = Stats {
@@ -383,7 +381,7 @@ fn blocking<'c>(counts: &'c [RouteCount], failing: &[FailingCount]) -> Vec<&'c R
             )
         })
     });
-    first.map(|count| &count.route).collect_vec()
+    first.map(|count| &count.route).collect()
 }
 
 impl RouteStats {

@@ -10,7 +10,6 @@ use crate::{
     Error,
     error::Context as _,
     operator::retention::Step,
-    sorted::inserted,
     store::{Action, Chunk, Cursor, DbTime, Entry, Filter, Signature, Store},
 };
 
@@ -81,8 +80,9 @@ impl Sweep {
             ("younger_than_seconds", seconds(self.ages.1)),
         ];
         let filter = filter.into_iter();
-        let filter: serde_json::Map<_, _> =
-            inserted(filter.filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        let filter: serde_json::Map<_, _> = filter
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+            .collect();
         (!filter.is_empty()).then(|| Value::Object(filter).to_string())
     }
 

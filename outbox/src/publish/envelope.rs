@@ -1,7 +1,7 @@
 //! A message that has passed its checks and is ready to be inserted.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Mutex,
     time::{Duration, SystemTime},
 };
@@ -25,7 +25,6 @@ use crate::{
         lane::{LaneKey, Order},
         route::{Variant, lane_column},
     },
-    sorted::VecSet,
     store::{Depth, Due, Envelope},
 };
 
@@ -247,7 +246,7 @@ fn lane<M: Message>(key: Option<&str>, due: Due, replaces: bool) -> Result<Optio
         return Err(error);
     }
     // Such a call worked before versions inherited their order. The row gets its lane when it is due, like one from plain SQL.
-    static WARNED: Mutex<VecSet<&str>> = Mutex::new(VecSet::new());
+    static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     if WARNED.lock().is_ok_and(|mut warned| warned.insert(topic)) {
         tracing::warn!(
             topic,

@@ -42,7 +42,6 @@ pub(crate) use self::{
 pub use crate::store::Fate;
 use crate::{
     Error, Outbox, Published,
-    collect::CollectVec as _,
     error::Kind,
     store::{self, Envelope},
 };
@@ -275,7 +274,7 @@ impl Outbox {
         let envelopes = messages
             .into_iter()
             .map(|message| message.publication().envelope(self))
-            .try_collect_vec();
+            .collect::<Result<Vec<_>, _>>();
         write(self.clone(), envelopes, tx.enlist())
     }
 }

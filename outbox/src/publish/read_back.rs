@@ -1,12 +1,12 @@
 //! In debug builds, checks that a message can decode its own payload. The macro can't see into nested types or custom code.
 
-use std::{panic::catch_unwind, sync::Mutex};
+use std::{collections::BTreeSet, panic::catch_unwind, sync::Mutex};
 
-use crate::{Message, decode::decode_with_path, sorted::VecSet};
+use crate::{Message, decode::decode_with_path};
 
 /// Logs a failure once for each topic and version. The message is still published, as it would be in a release build.
 pub(super) fn check<M: Message>(payload: &str) {
-    static REPORTED: Mutex<VecSet<(&str, u32)>> = Mutex::new(VecSet::new());
+    static REPORTED: Mutex<BTreeSet<(&str, u32)>> = Mutex::new(BTreeSet::new());
     // The `Deserialize` of a message that is only published may panic.
     if !cfg!(all(debug_assertions, panic = "unwind"))
         || M::OUTBOX_HAS_ROLE

@@ -6,7 +6,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::{Invalid, sorted::SortShared as _};
+use crate::Invalid;
 
 /// The parameters of the built-in rules that are limits. Any other parameter may hold a value of the message.
 const LIMITS: [&str; 5] = ["min", "exclusive_min", "max", "exclusive_max", "equal"];
@@ -20,7 +20,7 @@ pub fn from_validator(result: Result<(), impl Serialize>) -> Result<(), Invalid>
             &serde_json::to_value(errors).unwrap_or_default(),
             &mut fields,
         );
-        fields.sort_shared();
+        fields.sort();
         match fields.is_empty() {
             true => Invalid::new("", "breaks a rule"),
             false => Invalid { fields },
@@ -55,9 +55,9 @@ fn reason(error: &Value) -> String {
     }
     let code = error["code"].as_str().unwrap_or_default();
     let limits = LIMITS.iter().filter(|_| matches!(code, "length" | "range"));
-    let limits = Vec::from_iter(
-        limits.filter_map(|name| Some(format!("{name} = {}", error["params"][name].as_number()?))),
-    );
+    let limits: Vec<_> = limits
+        .filter_map(|name| Some(format!("{name} = {}", error["params"][name].as_number()?)))
+        .collect();
     match limits.is_empty() {
         true => format!("breaks the rule `{code}`"),
         false => format!("breaks the rule `{code}({})`", limits.join(", ")),

@@ -1,9 +1,9 @@
 //! The settings of one forward that is known only at run time.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
 use super::{AnyEntry, check::HandlerInfo, forwards::kept};
-use crate::{Error, handler::Policy, row::lane::Order, sink::Exit, sorted::VecSet};
+use crate::{Error, handler::Policy, row::lane::Order, sink::Exit};
 
 /// The range of the relay's own timeout and backoff.
 const DURATIONS: RangeInclusive<Duration> =
@@ -26,7 +26,7 @@ pub struct Forward {
 impl Forward {
     /// Forwards these versions of a topic in any order, like [`Forwards::topic`](crate::Forwards::topic).
     pub fn topic(topic: &str, versions: impl IntoIterator<Item = u32>) -> Self {
-        let versions = Vec::from_iter(VecSet::from_iter(versions));
+        let versions = Vec::from_iter(BTreeSet::from_iter(versions));
         let consecutive = versions.chunk_by(|one, next| one + 1 == *next);
         Self {
             topic: topic.to_owned(),

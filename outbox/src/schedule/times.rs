@@ -190,7 +190,11 @@ mod tests {
                 "2027-01-31T12:00:00+01:00",
                 "2027-02-28T12:00:00+01:00",
             );
-            Vec::from_iter(ticks.iter().map(|tick| &tick[8..10])).join(" ")
+            ticks
+                .iter()
+                .map(|tick| &tick[8..10])
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         assert_eq!(days("0 0 1-7 * */7"), "01 02 03 04 05 06 07 14 21 28");
         assert_eq!(days("0 0 1-7 * +*/7"), "07");

@@ -1,7 +1,7 @@
 //! The headers that a sink leaves out of a message.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -12,7 +12,6 @@ use super::Outgoing;
 use crate::{
     meter,
     row::headers::{MODEST, is_essential, trim, weight},
-    sorted::VecSet,
 };
 
 #[derive(Default)]
@@ -60,7 +59,7 @@ impl Outgoing {
     }
 
     pub(super) fn report_omissions(&self) {
-        static WARNED: Mutex<VecSet<&str>> = Mutex::new(VecSet::new());
+        static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
         let (Omissions { kept, skipped }, topic) = (&self.2, self.topic());
         let removed = kept
             .as_ref()

@@ -12,7 +12,6 @@ use super::{
     headers::{Headers, after},
     record::Bytes,
 };
-use crate::sorted::inserted;
 
 /// The attributes that become parts of the message, or describe only the record.
 const CONSUMED: [&str; 8] = [
@@ -71,7 +70,7 @@ impl CloudEvent {
             };
             Some((name, value))
         });
-        let mut attributes: BTreeMap<_, _> = inserted(attributes);
+        let mut attributes: BTreeMap<_, _> = attributes.collect();
         let data = match attributes.remove("data_base64").filter(|_| data.is_none()) {
             Some(base64) => match STANDARD.decode(base64.as_slice()) {
                 Ok(bytes) => Ok(Some(Bytes::new(bytes))),

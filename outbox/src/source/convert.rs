@@ -3,7 +3,7 @@
 //! An unreadable record of a received topic is stored as a pending row whose payload no handler can decode. A relay dead-letters it
 //! like any other such row, so it blocks its key, reaches each subscriber, and is reported to `on_dead_letter`.
 
-use std::{fmt::Write as _, ops::RangeInclusive, panic::catch_unwind};
+use std::{collections::BTreeMap, fmt::Write as _, ops::RangeInclusive, panic::catch_unwind};
 
 use super::{
     Options, Record, Tombstones, UNROUTED,
@@ -23,7 +23,6 @@ use crate::{
         lane::LaneKey,
         route::{Variant, lane_column},
     },
-    sorted::VecMap,
     store::{Identity, ReceivedRow},
 };
 
@@ -36,7 +35,7 @@ const NEWEST_VERSION: u32 = 2_000_000_000;
 #[derive(Debug, Clone)]
 pub(crate) struct Converter {
     pub(crate) options: Options,
-    pub(crate) topics: VecMap<&'static str, Accepted>,
+    pub(crate) topics: BTreeMap<&'static str, Accepted>,
     pub(crate) outbox: Outbox,
 }
 

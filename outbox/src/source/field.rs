@@ -8,8 +8,6 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Deserializer, de::Visitor};
 use serde_json::{Value, value::RawValue};
 
-use crate::sorted::inserted;
-
 /// Returns the string at a JSON pointer, even if other parts of the body cannot be decoded. A source can use it to find an id or a topic.
 ///
 /// ```
@@ -42,9 +40,12 @@ pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
 /// Parses the top level of an object, and leaves the values as they were written.
 pub(super) fn members(json: &str) -> Option<BTreeMap<String, &RawValue>> {
     let members: BTreeMap<Name, _> = serde_json::from_str(json).ok()?;
-    Some(inserted(
-        members.into_iter().map(|(name, json)| (name.0, json)),
-    ))
+    Some(
+        members
+            .into_iter()
+            .map(|(name, json)| (name.0, json))
+            .collect(),
+    )
 }
 
 /// The name of a member. serde_json accepts half of a surrogate pair only if it is asked for bytes.

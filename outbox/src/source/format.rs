@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     row::{digest::digest, fnv::hash_bytes, headers::MESSAGE_ID},
-    sorted::inserted,
     store::Identity,
 };
 
@@ -310,11 +309,10 @@ impl Finder<'_> {
             .properties
             .iter()
             .map(|(name, value)| (name.clone(), value));
-        inserted(
-            properties
-                .chain(self.event.metadata())
-                .filter_map(|(name, value)| of_metadata(name, value)),
-        )
+        properties
+            .chain(self.event.metadata())
+            .filter_map(|(name, value)| of_metadata(name, value))
+            .collect()
     }
 
     /// A truncated record has the parts that were found before it was cut.

@@ -16,7 +16,6 @@ use super::{
 use crate::{
     cause::{CAUSATION_ID, CORRELATION_ID, SOURCE_ID},
     row::headers::{MESSAGE_ID, MODEST, trim, weight},
-    sorted::inserted,
 };
 
 /// The limit on the headers that are made from metadata. Many HTTP servers refuse a request with twice as much.
@@ -60,9 +59,9 @@ impl<'r> Headers<'r> {
         let packed = packed.into_iter().flatten();
         let mut headers = Self {
             record,
-            packed: inserted(
-                packed.filter_map(|(name, value)| Some((without_nul(name), scalar(&value)?))),
-            ),
+            packed: packed
+                .filter_map(|(name, value)| Some((without_nul(name), scalar(&value)?)))
+                .collect(),
             reads_bare: true,
         };
         headers.reads_bare = options.bare_headers || headers.is_from_sink();
@@ -95,7 +94,7 @@ impl<'r> Headers<'r> {
             let name = CLOUD_EVENTS.iter().find_map(|prefix| after(name, prefix))?;
             Some((name.to_ascii_lowercase(), value.clone()))
         });
-        inserted(attributes)
+        attributes.collect()
     }
 
     /// The headers to store. Of the `outbox-*` headers only the correlation id is kept, because some others would control the row.
@@ -111,7 +110,8 @@ impl<'r> Headers<'r> {
                     && prefixes.all(|prefix| after(name, prefix).is_none())
         };
         let kept = self.all().rev().filter(|(name, _)| is_kept(name));
-        inserted(kept.map(|(name, value)| (name.clone(), as_text(value))))
+        kept.map(|(name, value)| (name.clone(), as_text(value)))
+            .collect()
     }
 }
 

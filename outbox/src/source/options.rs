@@ -1,13 +1,11 @@
 //! The settings that all sources have.
 
-use std::time::Duration;
-
-use crate::{
-    Error,
-    lifecycle::LONGEST_DELAY,
-    row::topic,
-    sorted::{VecMap, VecSet},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
+
+use crate::{Error, lifecycle::LONGEST_DELAY, row::topic};
 
 /// The limit on a decompressed body where the outbox's own limit is not known.
 const LARGEST_INSPECTED: usize = 8 * 1024 * 1024;
@@ -36,8 +34,8 @@ pub struct Options {
     pub(super) key: Option<Location>,
     pub(super) version: Option<Location>,
     pub(crate) fixed_topic: Option<String>,
-    pub(super) renamed: VecMap<String, String>,
-    pub(super) ignored: VecSet<String>,
+    pub(super) renamed: BTreeMap<String, String>,
+    pub(super) ignored: BTreeSet<String>,
     pub(super) connect_json: bool,
     pub(super) bare_headers: bool,
     pub(super) require_id: bool,
@@ -101,8 +99,8 @@ impl Options {
             key: None,
             version: None,
             fixed_topic: None,
-            renamed: VecMap::new(),
-            ignored: VecSet::new(),
+            renamed: BTreeMap::new(),
+            ignored: BTreeSet::new(),
             connect_json: false,
             bare_headers: true,
             require_id: true,

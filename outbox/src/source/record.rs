@@ -12,8 +12,6 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
-use crate::sorted::inserted;
-
 /// A record that exceeds the outbox's limits is still stored whole, as long as neither its body nor its headers exceed this size.
 pub(super) const WHOLE_BYTES: usize = 16 * 1024 * 1024;
 
@@ -223,7 +221,9 @@ impl Record {
             version: short(&self.version),
             channel: short(&self.channel),
             position: self.position.clone(),
-            headers: inserted(headers.map(|(name, value)| (name.clone(), value.start(2_048)))),
+            headers: headers
+                .map(|(name, value)| (name.clone(), value.start(2_048)))
+                .collect(),
             body: self.body.as_ref().map(|body| body.start(KEPT_BYTES)),
             truncated_from: self
                 .truncated_from

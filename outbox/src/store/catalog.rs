@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Dialect, Privilege, Version};
-use crate::{Error, collect::CollectVec as _, sorted::SortShared as _};
+use crate::Error;
 
 /// The catalog of a database that has roles.
 #[async_trait]
@@ -45,7 +45,7 @@ pub(crate) trait Catalog: Send + Sync {
                 is_missing,
             )
         });
-        Ok(tables.collect_vec())
+        Ok(tables.collect())
     }
 
     /// If the outbox's database is read-only in a way that opening a session does not reveal, returns the statement that ends that.
@@ -93,7 +93,7 @@ pub(crate) trait Catalog: Send + Sync {
         let tables = self.by_table(privileges).into_iter();
         tables
             .map(|(table, actions)| format!("{actions} on {table}"))
-            .collect_vec()
+            .collect::<Vec<_>>()
             .join(", ")
     }
 
@@ -101,14 +101,14 @@ pub(crate) trait Catalog: Send + Sync {
         let tables = self.by_table(privileges).into_iter();
         tables
             .map(|(table, actions)| format!("GRANT {actions} ON {table} TO {grantee};"))
-            .collect_vec()
+            .collect()
     }
 
     fn revocations(&self, privileges: &[Privilege], grantee: &str) -> Vec<String> {
         let tables = self.by_table(privileges).into_iter();
         tables
             .map(|(table, actions)| format!("REVOKE {actions} ON {table} FROM {grantee};"))
-            .collect_vec()
+            .collect()
     }
 }
 
@@ -142,7 +142,7 @@ impl Restriction {
         let matching = all.iter().filter(|it| matches(it));
         let (privileges, mut policies): (Vec<_>, Vec<_>) =
             matching.map(|it| (it.privilege, it.policy.clone())).unzip();
-        policies.sort_shared();
+        policies.sort();
         policies.dedup();
         (privileges, policies)
     }

@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::{Address, DbTime, row::Columns};
 use crate::{
-    collect::CollectVec as _,
     expiry::{OnExpiry, StoredExpiry},
     lifecycle::Retry,
     row::route::Route,
@@ -204,15 +203,15 @@ impl Probe {
             due: self
                 .due
                 .extract_if(.., |(route, _)| *route >= first)
-                .collect_vec(),
+                .collect(),
             leased: self
                 .leased
                 .extract_if(.., |(route, _)| *route >= first)
-                .collect_vec(),
+                .collect(),
             withheld: self
                 .withheld
                 .extract_if(.., |it| it.route >= first)
-                .collect_vec(),
+                .collect(),
             ..Self::default()
         }
         .for_fan_out();

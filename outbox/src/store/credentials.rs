@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use crate::collect::CollectVec as _;
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, join_all, select_ok},
@@ -177,7 +176,7 @@ impl Provider {
             logins
                 .into_iter()
                 .map(|(login, _)| self.ask(login).boxed())
-                .collect_vec(),
+                .collect::<Vec<_>>(),
         )
         .await?;
         let _ = timeout(SLOW, join_all(others)).await;

@@ -14,10 +14,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claimed, DbTime, GroupClaim, GroupRows, row::Columns};
-use crate::{
-    collect::CollectVec as _,
-    row::{lane::LaneKey, route::Queue},
-};
+use crate::row::{lane::LaneKey, route::Queue};
 
 /// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
@@ -38,9 +35,9 @@ pub(crate) trait Lanes: Send {
         lanes: &[usize],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let asked = lanes.iter().map(|lane| (queue, *lane)).collect_vec();
+        let asked: Vec<_> = lanes.iter().map(|lane| (queue, *lane)).collect();
         let taken = self.acquire_lanes(relay, &asked, hold).await?;
-        Ok(taken.into_iter().map(|n| lanes[n]).collect_vec())
+        Ok(taken.into_iter().map(|n| lanes[n]).collect())
     }
 
     /// Renews these lanes for `hold` from now, and returns the positions in `lanes` of those that were renewed. Any other lane has
@@ -63,7 +60,7 @@ pub(crate) trait Lanes: Send {
         queue: Queue<&str>,
         lanes: &[usize],
     ) -> Result<(), sqlx::Error> {
-        let lanes = lanes.iter().map(|lane| (queue, *lane)).collect_vec();
+        let lanes: Vec<_> = lanes.iter().map(|lane| (queue, *lane)).collect();
         self.release_lanes(relay, &lanes).await
     }
 
@@ -155,7 +152,7 @@ pub(super) fn positions(
         ));
     }
     let is_found = |n: &usize| found.contains(&(lanes[*n].0.owned(), Some(lanes[*n].1)));
-    Ok((0..lanes.len()).filter(is_found).collect_vec())
+    Ok((0..lanes.len()).filter(is_found).collect())
 }
 
 /// The result of probing lanes.
@@ -211,7 +208,7 @@ pub(crate) struct KeptLane {
 
 impl KeptLane {
     pub(super) fn ids(lanes: &[Self]) -> Vec<LaneId<'static>> {
-        lanes.iter().map(|it| (it.queue, it.lane)).collect_vec()
+        lanes.iter().map(|it| (it.queue, it.lane)).collect()
     }
 }
 
@@ -403,7 +400,7 @@ impl OrderedRow {
                 row: Claimed::of(row, row.time(Claimed::NOW)?)?,
             })
         });
-        let mut rows = rows.try_collect_vec()?;
+        let mut rows = rows.collect::<Result<Vec<_>, _>>()?;
         rows.sort_by_cached_key(Self::position);
         Ok(rows)
     }

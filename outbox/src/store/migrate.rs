@@ -4,7 +4,7 @@ pub(crate) use outbox_migrations::LATEST;
 use outbox_migrations::{Migration, Scripts};
 
 use super::{Store, Table};
-use crate::{Error, collect::CollectVec as _};
+use crate::Error;
 
 /// The migration that stops the relays of earlier formats, and starts the transition for their publishers.
 pub(crate) const SWITCH: i32 = 8;
@@ -73,7 +73,7 @@ impl Migrations {
                     .concat(),
             }
         });
-        scripts.collect_vec()
+        scripts.collect()
     }
 
     /// Returns the script that ends the transition of this table.

@@ -2,7 +2,6 @@
 
 use self::Role::{Application, Auditor, JournalPurger, Operator, Privacy, Publisher, Relay};
 use super::{Dialect, Uses};
-use crate::{collect::CollectVec as _, sorted::SortShared as _};
 
 /// A kind of database role. One database role can be of several kinds. See [Privileges](crate::docs::privileges).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -275,7 +274,7 @@ impl Purpose {
             .iter()
             .filter(|purpose| purpose.only_on.is_none_or(|only| only == dialect))
             .filter(|purpose| purpose.roles.iter().any(|role| roles.contains(role)))
-            .collect_vec()
+            .collect()
     }
 
     pub(crate) fn privileges(&self) -> Vec<Privilege> {
@@ -312,7 +311,7 @@ impl Privilege {
     pub(crate) fn on_each_table() -> Vec<Self> {
         let mut all = Self::all();
         all.retain(|it| it.action == "SELECT" && !it.is_on_inbox());
-        all.sort_shared_by_key(|it| it.table);
+        all.sort_by_key(|it| it.table);
         all
     }
 

@@ -9,10 +9,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Depth, Foreign, Prepared, row::Columns, time::micros};
-use crate::{
-    Error, MessageState, collect::CollectVec as _, error::Kind, expiry::Expires, meter,
-    row::route::Variant,
-};
+use crate::{Error, MessageState, error::Kind, expiry::Expires, meter, row::route::Variant};
 
 /// A connection on which a publisher's transaction is open.
 #[derive(Debug)]
@@ -226,7 +223,7 @@ impl Existing {
                 state: MessageState::parse(&row.text(3)?).unwrap_or(MessageState::Pending),
             })
         });
-        existing.try_collect_vec()
+        existing.collect()
     }
 }
 
@@ -269,7 +266,7 @@ async fn insert_fresh(
     chunk: &[Envelope],
     published: &mut Vec<Published>,
 ) -> Result<(), Error> {
-    let rows: Vec<&Envelope> = chunk.iter().collect_vec();
+    let rows: Vec<&Envelope> = chunk.iter().collect();
     if writer.insert_fresh(&rows).await? != rows.len() {
         return Err(Error::new(Kind::Skipped));
     }
@@ -289,9 +286,9 @@ async fn insert_chunk(
     published: &mut Vec<Published>,
 ) -> Result<(), Error> {
     let mut fates: HashMap<usize, Fate> = HashMap::new();
-    let mut open: Vec<usize> = (0..chunk.len()).collect_vec();
+    let mut open: Vec<usize> = (0..chunk.len()).collect();
     let mut fruitless = 0;
-    let rows = |indexes: &[usize]| indexes.iter().map(|&n| &chunk[n]).collect_vec();
+    let rows = |indexes: &[usize]| indexes.iter().map(|&n| &chunk[n]).collect::<Vec<_>>();
     while !open.is_empty() {
         let before = open.len();
         let taken = writer.taken_keys(&rows(&open)).await?;

@@ -5,12 +5,9 @@ use std::{string::FromUtf8Error, time::Duration};
 use uuid::Uuid;
 
 use super::DbTime;
-use crate::{
-    collect::CollectVec as _,
-    row::{
-        lane::LaneKey,
-        route::{Queue, Route, Variant, lane_of_column},
-    },
+use crate::row::{
+    lane::LaneKey,
+    route::{Queue, Route, Variant, lane_of_column},
 };
 
 /// A row, read column by column in the types that all databases have in common.
@@ -163,5 +160,5 @@ pub(super) fn routes_json(routes: &[Route]) -> String {
         )
     };
     // Strings and numbers always serialize.
-    serde_json::to_string(&routes.iter().map(columns).collect_vec()).unwrap_or_default()
+    serde_json::to_string(&routes.iter().map(columns).collect::<Vec<_>>()).unwrap_or_default()
 }

@@ -11,10 +11,7 @@ use super::{
     ServerId, ServerStatus, Settles, Subscribed, Subscription, Unavailable, WatchedQueue,
     retry::retry,
 };
-use crate::{
-    row::{lane::LaneKey, route::Queue},
-    sorted::VecMap,
-};
+use crate::row::{lane::LaneKey, route::Queue};
 
 /// A connection that belongs to a relay. An operation that fails leaves no transaction open.
 ///
@@ -98,7 +95,7 @@ pub(crate) trait Session:
         db.unregister(relay).await
     }
 
-    async fn topics(&mut self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
+    async fn topics(&mut self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         let db = self.executor(Access::Read).await?;
         db.topics().await
     }

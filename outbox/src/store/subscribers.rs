@@ -6,10 +6,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claims, OrderedClaim, Probe, Watermark, row::Columns};
-use crate::{
-    collect::CollectVec as _,
-    row::{lane::LaneKey, route::Route},
-};
+use crate::row::{lane::LaneKey, route::Route};
 
 /// The fan-out operations, which a relay performs for all subscribers of a topic.
 ///
@@ -75,10 +72,10 @@ impl FanOut {
         let fresh = rows
             .iter()
             .map(|row| Ok::<_, sqlx::Error>((row.id(0)?, row.flag(1)?)));
-        let mut fresh = fresh.try_collect_vec()?;
+        let mut fresh = fresh.collect::<Result<Vec<_>, _>>()?;
         fresh.retain(|(id, _)| !self.except.contains(id));
         fresh.truncate(usize::try_from(self.limit).unwrap_or(usize::MAX));
-        self.found = fresh.iter().map(|(id, _)| *id).collect_vec();
+        self.found = fresh.iter().map(|(id, _)| *id).collect();
         Ok(fresh)
     }
 }

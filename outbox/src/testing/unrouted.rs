@@ -34,7 +34,11 @@ impl<S: Send + Sync + 'static> Kit<S> {
             }
         };
         if !found.is_empty() {
-            let problems = Vec::from_iter(found.iter().map(ToString::to_string)).join("; ");
+            let problems = found
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join("; ");
             let text =
                 format!("{problems}; list a handler or a forward for each in the kit's router");
             if self.denies_unrouted {

@@ -13,7 +13,6 @@ use self::privileges::Review;
 use crate::{
     Error, Outbox,
     error::{Context as _, ENABLE_TLS, Kind},
-    sorted::SortShared as _,
     store::{
         self, AlteredTable, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose,
         Role, Store, Unrouted, Version,
@@ -71,7 +70,7 @@ impl Outbox {
                 after: TIMEOUT,
             })
         })??;
-        findings.sort_shared_by_key(|finding| !finding.is_error);
+        findings.sort_by_key(|finding| !finding.is_error);
         Ok(findings)
     }
 }
@@ -267,7 +266,7 @@ async fn damaged(store: &dyn Store, versions: &[Version]) -> Result<Option<Findi
 
 fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {
     let name = |it: &AlteredTable| format!("{} ({})", it.table, it.columns.join(", "));
-    let columns = Vec::from_iter(tables.iter().map(name)).join(", ");
+    let columns = tables.iter().map(name).collect::<Vec<_>>().join(", ");
     (!tables.is_empty()).then(|| {
         Finding::error(
             "tables",

@@ -109,7 +109,7 @@ impl CancelAll {
         let page = admin
             .waiting_page(self.queue.borrowed(), after, PAGE)
             .await?;
-        let ids = Vec::from_iter(page.iter().map(|row| row.id));
+        let ids: Vec<_> = page.iter().map(|row| row.id).collect();
         let blocks_key = admin.cancellable(&ids, cancelling).await?;
         for id in ids {
             match blocks_key.get(&id) {

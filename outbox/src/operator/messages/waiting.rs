@@ -64,7 +64,7 @@ impl Messages {
         let mut rows = rows.await.context("listing waiting messages")?;
         let has_more = rows.len() > self.limit as usize;
         rows.truncate(self.limit as usize);
-        let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+        let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
         Ok(WaitingPage {
             messages: stories(&*store, &ids).await?,
             next: rows.pop().filter(|_| has_more).map(WaitingCursor),

@@ -20,7 +20,6 @@ use crate::{
     cause::{CAUSATION_ID, CORRELATION_ID},
     error::Context as _,
     row::route::Queue,
-    sorted::SortShared as _,
     store::{self, Admin, DatabasePool, Entry, MessageRow, Signature, Store, Target},
 };
 
@@ -220,7 +219,7 @@ async fn with_copies(
             copies.push(Story::of_discarded(note, Some(message_id)));
         }
     }
-    copies.sort_shared_by(|a, b| (&a.topic, a.id).cmp(&(&b.topic, b.id)));
+    copies.sort_by(|a, b| (&a.topic, a.id).cmp(&(&b.topic, b.id)));
     let names_one_copy = match target {
         Target::Id(id) => *id != message_id,
         Target::DedupKey { topic, .. } => !Queue::parse(topic).is_published(),

@@ -1,12 +1,11 @@
 //! The application's list of the outboxes that one relay serves.
 
-use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 
 use crate::{
     Error, RelayBuilder,
-    sorted::VecMap,
     store::{Table, connect_briefly},
 };
 
@@ -41,7 +40,7 @@ pub(in crate::relay) struct OtherDatabase {
 }
 
 /// The listed tables, grouped by database. The key `None` is the database of the relay's pool.
-pub(in crate::relay) type ByDatabase = VecMap<Option<OtherDatabase>, Vec<Tables>>;
+pub(in crate::relay) type ByDatabase = BTreeMap<Option<OtherDatabase>, Vec<Tables>>;
 
 impl Outboxes {
     /// Selects the outbox in the given table. The name has the same form as for [`OutboxBuilder::table`](crate::OutboxBuilder::table).

@@ -1,15 +1,13 @@
 //! Collects a relay's sources and their topics when it is built, and checks them.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     Error, Outbox, RelayBuilder,
-    collect::CollectVec as _,
     handler::AnyState,
     relay::status::sources::Shared,
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
     row::lane::Order,
-    sorted::{SortShared as _, VecMap},
     source::{
         Source, Start, UNROUTED,
         convert::{Accepted, Converter},
@@ -43,7 +41,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         source: impl Source,
         topics: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let topics = topics.into_iter().map(Into::into).collect_vec();
+        let topics: Vec<_> = topics.into_iter().map(Into::into).collect();
         self.sources
             .untyped
             .push((Arc::new(AnySource::of(source)), topics));
@@ -95,7 +93,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 }
 
 fn checked(mut plans: Vec<Plan>, has_many_outboxes: bool) -> Result<Arc<[Arc<Plan>]>, Error> {
-    plans.sort_shared_by_key(|plan| plan.name);
+    plans.sort_by_key(|plan| plan.name);
     for (at, plan) in plans.iter().enumerate() {
         if has_many_outboxes {
             return Err(plan.error("a relay with `outboxes` can't tell in which outbox to store a record; run one relay for each source"));
@@ -132,7 +130,7 @@ fn checked(mut plans: Vec<Plan>, has_many_outboxes: bool) -> Result<Arc<[Arc<Pla
 
 /// Warns about each ordered topic and order group whose records do not come from one log.
 fn warn_about_split_orders(plans: &[Plan]) {
-    let mut orders: VecMap<_, VecMap<usize, Vec<&str>>> = VecMap::new();
+    let mut orders: BTreeMap<_, BTreeMap<usize, Vec<&str>>> = BTreeMap::new();
     for (at, plan) in plans.iter().enumerate() {
         for accepted in plan
             .converter
@@ -153,7 +151,7 @@ fn warn_about_split_orders(plans: &[Plan]) {
         }
     }
     for (order, sources) in orders {
-        for &(at, ref topics) in &sources {
+        for (&at, topics) in &sources {
             let warning = match (sources.len(), topics.len()) {
                 (1, 1) => None,
                 (1, _) => (plans[at].source.group_warning)(topics),
@@ -181,7 +179,7 @@ impl Plan {
             status: Shared::new(&options.name),
             converter: Converter {
                 options,
-                topics: VecMap::new(),
+                topics: BTreeMap::new(),
                 outbox: outbox.clone(),
             },
             source,
@@ -189,10 +187,10 @@ impl Plan {
     }
 
     fn accept(&mut self, topic: &str, message: Typed, entries: &[AnyEntry]) -> Result<(), Error> {
-        let entries = entries
+        let entries: Vec<_> = entries
             .iter()
             .filter(|entry| entry.info.topic == topic)
-            .collect_vec();
+            .collect();
         let Some(first) = entries.first().filter(|_| topic != UNROUTED) else {
             return Err(self.error(&format!(
                 "the relay does not serve the topic {topic:?}; add a handler or a forward for it"
@@ -232,7 +230,7 @@ impl Plan {
     pub(in crate::relay) fn start(&self) -> Start {
         let topics = &self.converter.topics;
         Start {
-            topics: topics.keys().copied().collect_vec(),
+            topics: topics.keys().copied().collect(),
             is_ordered: topics.values().any(|accepted| accepted.is_ordered),
             max_backlog: Some(self.converter.options.max_backlog),
             ..Start::default()

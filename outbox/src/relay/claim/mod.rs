@@ -38,7 +38,6 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     store::{DbTime, Fault},
 };
 
@@ -74,14 +73,14 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
                     let least = served.least_prefetch(config.prefetch());
                     AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
                 })
-                .collect_vec(),
+                .collect::<Vec<_>>(),
         },
         handlings: run
             .setup
             .served
             .iter()
             .map(|_| Workers::new(&run.deliveries))
-            .collect_vec(),
+            .collect(),
         cutoff: None,
         cooldown: Cooldown::of(&run.setup, claim_cooldown(run.setup.routes().len())),
         backlogs: Backlogs::default(),

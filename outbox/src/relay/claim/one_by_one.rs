@@ -15,7 +15,6 @@ use uuid::Uuid;
 use super::{Claimer, Found, Room};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Mode, connection::with_session, scheduler::backoff::Backoff, support::log_limit::LogLimiter,
     },
@@ -244,7 +243,7 @@ impl Claimer<'_> {
             Found::Due(route) => probe.is_due(route),
             Found::Expired(route) => probe.expired().any(|expired| expired == route),
         };
-        let found = self.refused.of.keys().copied().collect_vec();
+        let found: Vec<_> = self.refused.of.keys().copied().collect();
         for gone in found.into_iter().filter(|found| !is_there(*found)) {
             self.refused.of.remove(&gone);
             if !self.leaves_behind(gone.route()) {
@@ -284,7 +283,7 @@ impl Claimer<'_> {
         for (n, error) in &unseen {
             self.note(self.claiming_topic(*n), Err(error));
         }
-        self.refused.unseen = unseen.into_iter().map(|(n, _)| n).collect_vec();
+        self.refused.unseen = unseen.into_iter().map(|(n, _)| n).collect();
         Ok(all)
     }
 

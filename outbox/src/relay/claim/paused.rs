@@ -1,10 +1,10 @@
 //! Tracks the routes from which the relay must not claim. Logs pauses, and detects topics that have gained subscribers.
 
+use std::collections::BTreeSet;
+
 use super::Claimer;
 use crate::{
-    collect::CollectVec as _,
     relay::{Mode, fan_out},
-    sorted::VecSet,
     store::Withheld,
 };
 
@@ -12,9 +12,9 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct PausedRoutes {
     /// The names of the queues that an operator has paused.
-    paused: VecSet<&'static str>,
+    paused: BTreeSet<&'static str>,
     /// The routes that were withheld, for whatever reason.
-    withheld: VecSet<usize>,
+    withheld: BTreeSet<usize>,
 }
 
 impl PausedRoutes {
@@ -23,7 +23,7 @@ impl PausedRoutes {
     }
 
     /// Logs the topics that an operator has paused or resumed since the last probe.
-    fn update(&mut self, paused: VecSet<&'static str>) {
+    fn update(&mut self, paused: BTreeSet<&'static str>) {
         for topic in paused.difference(&self.paused) {
             tracing::info!(
                 topic,
@@ -50,7 +50,7 @@ impl Claimer<'_> {
         self.paused.update(paused.collect());
         self.paused.withheld = withheld.iter().map(|it| it.route).collect();
         let shared = served(|route| route.has_subscribers).map(|served| served.topic);
-        if !setup.subscribed.shares(shared.collect_vec()) {
+        if !setup.subscribed.shares(shared.collect::<Vec<_>>()) {
             return false;
         }
         if run.mode == Mode::Drain {

@@ -149,9 +149,9 @@ impl SharedSessions {
     }
 
     async fn close_spares(&self, unused_for: Duration) {
-        let unused = Vec::from_iter(
-            locked(&self.spares).extract_if(.., |(spare, _)| spare.used_at.elapsed() >= unused_for),
-        );
+        let unused: Vec<_> = locked(&self.spares)
+            .extract_if(.., |(spare, _)| spare.used_at.elapsed() >= unused_for)
+            .collect();
         for (spare, _permit) in unused {
             spare.retire().await;
         }

@@ -13,7 +13,6 @@ use super::{
     workers::{Job, Workers},
 };
 use crate::{
-    collect::CollectVec as _,
     handler::lease::Lease,
     relay::{Mode, Run, support::spawn_tracked},
     router::{Start, Work},
@@ -71,7 +70,7 @@ pub(crate) fn spawn(
                 start,
                 claimed_at,
             });
-            before.add(rows.collect_vec());
+            before.add(rows.collect::<Vec<_>>());
         }
         // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {

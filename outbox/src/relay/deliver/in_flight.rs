@@ -16,7 +16,6 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    collect::CollectVec as _,
     handler::lease::Lease,
     relay::{
         ordered::lanes::{LaneSlot, LaneStates},
@@ -142,7 +141,7 @@ impl InFlight {
             unordered += usize::from(held.lane.is_none());
             Some(held.attempt)
         });
-        let attempts = attempts.collect_vec();
+        let attempts: Vec<_> = attempts.collect();
         self.used.fetch_sub(weight, Ordering::Relaxed);
         self.unordered.fetch_sub(unordered, Ordering::Relaxed);
         drop(leases);
@@ -298,7 +297,7 @@ impl InFlight {
                 lease: held.id,
                 index,
             })
-            .collect_vec()
+            .collect()
     }
 
     /// Returns, for each of these rows, whether its lease is still valid at `now`.
@@ -309,7 +308,7 @@ impl InFlight {
                 .get(id)
                 .is_some_and(|held| held.lease.deadline() > now)
         };
-        ids.map(is_held).collect_vec()
+        ids.map(is_held).collect()
     }
 
     /// Extends a row's lease to `deadline`.

@@ -11,7 +11,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
@@ -93,10 +92,10 @@ async fn renew(run: &Run, connection: &mut Connection, life: Duration) -> Result
     if leases.is_empty() {
         run.renews_late.store(false, Ordering::Relaxed);
     }
-    let mut batches = leases.chunks(RENEW_BATCH).collect_vec();
+    let mut batches: Vec<_> = leases.chunks(RENEW_BATCH).collect();
     let mut result = Ok(());
     while let Some(batch) = batches.pop() {
-        let ids = batch.iter().map(|row| row.lease).collect_vec();
+        let ids: Vec<_> = batch.iter().map(|row| row.lease).collect();
         // Computed before the renewal is sent, so it is never later than the deadline in the row.
         let deadline = Instant::now() + life;
         let renewed = match with_session!(connection, "renewing leases", |session| session

@@ -7,7 +7,6 @@ use tracing::Span;
 
 use super::{checks::Headers, leased::Leased, span::record_failure};
 use crate::{
-    collect::CollectVec as _,
     handler::{Delivery, Failed},
     relay::scheduler::backoff::random,
     store::Verdict,
@@ -65,7 +64,7 @@ pub(crate) struct CallRows {
 impl CallRows {
     pub(crate) fn new(rows: Vec<Joining>) -> Self {
         Self {
-            all: rows.into_iter().map(Some).collect_vec(),
+            all: rows.into_iter().map(Some).collect(),
             span: Span::none(),
             chance: random(),
             ambiguous: Vec::new(),

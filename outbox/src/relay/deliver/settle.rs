@@ -22,7 +22,6 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
@@ -31,7 +30,6 @@ use crate::{
         support::log_limit::LogLimiter,
     },
     row::{lane::LaneKey, postponed::POSTPONED},
-    sorted::SortShared as _,
     store::{Fault, Limits, Settlement, Verdict},
 };
 
@@ -194,7 +192,7 @@ impl Settler<'_> {
         };
         match rows == self.queue.len() {
             true => std::mem::replace(&mut self.queue, VecDeque::with_capacity(rows)).into(),
-            false => self.queue.drain(..rows).collect_vec(),
+            false => self.queue.drain(..rows).collect::<Vec<_>>(),
         }
     }
 
@@ -246,7 +244,7 @@ impl Settler<'_> {
                     self.requeue(batch);
                     self.queue
                         .make_contiguous()
-                        .sort_shared_by_key(|it| it.key.is_some() == was_ordered);
+                        .sort_by_key(|it| it.key.is_some() == was_ordered);
                     self.has_failed = true;
                     self.note(Err(&error));
                     return tokio::time::sleep(self.backoff.next()).await;

@@ -263,7 +263,7 @@ mod tests {
         }
         tasks.close();
         tasks.wait().await;
-        assert_eq!(*locked(&begun), Vec::from_iter(0..30));
+        assert_eq!(*locked(&begun), (0..30).collect::<Vec<_>>());
     }
 
     #[tokio::test]

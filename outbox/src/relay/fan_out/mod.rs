@@ -6,6 +6,7 @@ mod renames;
 pub(super) mod subscribed;
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -28,9 +29,7 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     row::route::{Queue, Route},
-    sorted::{VecMap, VecSet},
     store::{FanOut, Uses},
 };
 
@@ -134,7 +133,7 @@ struct FanningOut<'r> {
     refused_at: Instant,
     probed_at: Instant,
     /// The routes that the next step fans out without a probe, because publishers have announced their rows.
-    announced: VecSet<usize>,
+    announced: BTreeSet<usize>,
     /// When to probe after such steps, which miss rows behind the watermarks.
     probe_at: Option<Instant>,
 }
@@ -213,7 +212,7 @@ impl<'r> FanningOut<'r> {
             refused: Vec::new(),
             refused_at: Instant::now(),
             probed_at: Instant::now(),
-            announced: VecSet::new(),
+            announced: BTreeSet::new(),
             probe_at: None,
         }
     }
@@ -253,7 +252,7 @@ impl<'r> FanningOut<'r> {
         if self.refused_at.elapsed() > REFUSED_FOR {
             self.refused.clear();
         }
-        let mut failed = VecMap::new();
+        let mut failed = BTreeMap::new();
         loop {
             if self.watermarks.full_scan_in(run.setup.config.poll_interval) == Duration::ZERO {
                 self.watermarks.reset();
@@ -264,9 +263,9 @@ impl<'r> FanningOut<'r> {
                 session.probe_published(routes, marks)
             })?;
             self.watermarks.probed(&probe, began.elapsed(), false);
-            let expired: VecSet<_> = probe.expired().collect();
+            let expired: BTreeSet<_> = probe.expired().collect();
             let due = probe.due.iter().map(|(route, _)| *route);
-            let found: VecSet<_> = due.chain(expired.iter().copied()).collect();
+            let found: BTreeSet<_> = due.chain(expired.iter().copied()).collect();
             let mut fanned_out = 0;
             let may_be_complete = self.limit == MOST && expired.is_empty();
             for route in found {
@@ -304,7 +303,7 @@ impl<'r> FanningOut<'r> {
         if routes == self.routes {
             return Ok(());
         }
-        let topics = routes.iter().map(|route| route.queue.topic).collect_vec();
+        let topics: Vec<_> = routes.iter().map(|route| route.queue.topic).collect();
         setup
             .subscribed
             .join_others(&mut self.connection, &topics)
@@ -322,7 +321,7 @@ impl<'r> FanningOut<'r> {
             watermark: self.watermarks.of(route),
             limit: self.limit,
             expired,
-            except: self.refused.iter().map(|(id, _)| *id).collect_vec(),
+            except: self.refused.iter().map(|(id, _)| *id).collect(),
             found: Vec::new(),
         });
         let fanned_out = with_session!(self.connection, "fanning out messages", |session| async {

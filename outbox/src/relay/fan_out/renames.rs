@@ -3,7 +3,6 @@
 //! The tables do not record which service a subscriber belongs to, so the result is only good enough for a warning.
 
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
     store::{Endpoint, EndpointRole, LiveRelay},
 };
@@ -53,17 +52,17 @@ impl<'a> Deploy<'a> {
                 .all(|it| it.queue != *queue)
         };
         let stopped = self.listed.iter().copied().filter(has_no_relay);
-        let mut earlier = running
+        let mut earlier: Vec<_> = running
             .map(|it| it.queue)
             .chain(stopped)
             .filter(is_abandoned)
-            .collect_vec();
+            .collect();
         earlier.sort_unstable();
         earlier.dedup();
         earlier
             .into_iter()
             .map(|from| Rename { from, to })
-            .collect_vec()
+            .collect()
     }
 
     /// Two builds of a service have the same relay name, and most of their handlers in common.

@@ -1,8 +1,11 @@
 //! Tracks which of a relay's topics have subscribers, and registers the relay's handlers as subscribers.
 
-use std::sync::{
-    OnceLock,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use tokio::sync::watch;
@@ -10,20 +13,17 @@ use tokio::sync::watch;
 use super::renames::{Deploy, Named};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         connection::{Connection, with_session},
         ordered::group::gate::FRESH,
         setup::served::Served,
         support::label,
     },
-    router::AnyEntry,
-    router::forwards::kept,
+    router::{AnyEntry, forwards::kept},
     row::{
         lane::Order,
         route::{Queue, Route},
     },
-    sorted::{SortShared as _, VecMap},
     store::{LiveRelay, Recorded, ServedTopic, Subscription, Table},
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct Subscribed {
     /// The relay's name, which all builds of a service share.
     relay_name: Option<String>,
     /// The relay's topics that the database records as members of an order group, each with the group's name.
-    grouped: OnceLock<VecMap<&'static str, &'static str>>,
+    grouped: OnceLock<BTreeMap<&'static str, &'static str>>,
 }
 
 /// A handler or sink with its subscriber name, which is empty if it is unnamed.
@@ -96,9 +96,9 @@ impl Subscribed {
             is_in_enum: entry.info.lineage.is_in_enum,
             was_ordered: entry.info.order == Order::None && entry.info.lineage.has_order(),
         });
-        let mut handlers = handlers.collect_vec();
+        let mut handlers: Vec<_> = handlers.collect();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
-        handlers.sort_shared_by_key(|handler| handler.name.is_empty());
+        handlers.sort_by_key(|handler| handler.name.is_empty());
         Self {
             named,
             unnamed,
@@ -150,13 +150,13 @@ impl Subscribed {
         let unnamed = unnamed
             .filter(|route| shared.contains(&route.queue.topic) && !self.named.contains(route))
             .copied();
-        self.named.iter().copied().chain(unnamed).collect_vec()
+        self.named.iter().copied().chain(unnamed).collect()
     }
 
     /// Records the relay's topics and registers all its handlers as subscribers, before the relay claims anything. An unnamed
     /// handler becomes a subscriber only if its topic has others.
     pub(crate) async fn join(&self, connection: &mut Connection) -> Result<(), Error> {
-        let mut topics = VecMap::new();
+        let mut topics = BTreeMap::new();
         for &Handler {
             topic,
             name,
@@ -177,7 +177,7 @@ impl Subscribed {
             served.has_unnamed_handler |=
                 name.is_empty() || (self.assumes_unnamed && !all_have_names);
         }
-        let topics = topics.into_values().collect_vec();
+        let topics: Vec<_> = topics.into_values().collect();
         self.record(connection, &topics).await?;
         self.subscribe(connection).await?;
         if self.has_new_variant(connection).await {
@@ -189,11 +189,11 @@ impl Subscribed {
 
     /// Whether a running relay may serve an ordered enum without one of this relay's variants.
     async fn has_new_variant(&self, connection: &mut Connection) -> bool {
-        let variants = self
+        let variants: Vec<_> = self
             .handlers
             .iter()
             .filter(|handler| handler.is_in_enum && handler.is_ordered)
-            .collect_vec();
+            .collect();
         if variants.is_empty() {
             return false;
         }
@@ -212,16 +212,12 @@ impl Subscribed {
 
     async fn subscribe(&self, connection: &mut Connection) -> Result<(), Error> {
         if self.has_names() {
-            let wanted = self
-                .handlers
-                .iter()
-                .map(Handler::subscription)
-                .collect_vec();
+            let wanted: Vec<_> = self.handlers.iter().map(Handler::subscription).collect();
             return self.subscribe_all(connection, &wanted).await;
         }
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
-        let shared = listed.iter().map(|listed| &*listed.topic).collect_vec();
+        let shared: Vec<_> = listed.iter().map(|listed| &*listed.topic).collect();
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
         let _ = self.join_others(connection, &shared).await;
         Ok(())
@@ -274,7 +270,7 @@ impl Subscribed {
         Ok(())
     }
 
-    fn check_groups(&self, recorded: &VecMap<String, Recorded>) -> Result<(), Error> {
+    fn check_groups(&self, recorded: &BTreeMap<String, Recorded>) -> Result<(), Error> {
         for Handler { topic, group, .. } in &self.handlers {
             let known = recorded.get(*topic).and_then(|row| row.group.as_deref());
             let Some((known, own)) = known.zip(*group).filter(|(known, own)| known != own) else {
@@ -316,11 +312,7 @@ impl Subscribed {
         connection: &mut Connection,
         topics: &[&str],
     ) -> Result<(), Error> {
-        let mut wanted = self
-            .handlers
-            .iter()
-            .map(Handler::subscription)
-            .collect_vec();
+        let mut wanted: Vec<_> = self.handlers.iter().map(Handler::subscription).collect();
         wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
         self.subscribe_all(connection, &wanted).await
     }
@@ -355,9 +347,9 @@ impl Subscribed {
             function: it.function,
         });
         let deploy = Deploy {
-            own: own.collect_vec(),
+            own: own.collect(),
             relay_name: self.relay_name.as_deref(),
-            listed: listed.iter().map(|it| it.queue()).collect_vec(),
+            listed: listed.iter().map(|it| it.queue()).collect(),
             relays: &relays,
         };
         for queue in joined {
@@ -372,7 +364,7 @@ impl Subscribed {
 const TRIES: u32 = 5;
 
 /// The number of topics that are recorded in a group.
-fn members(recorded: &VecMap<String, Recorded>, group: Option<&str>) -> usize {
+fn members(recorded: &BTreeMap<String, Recorded>, group: Option<&str>) -> usize {
     group.map_or(0, |group| {
         recorded
             .values()

@@ -1,12 +1,12 @@
 //! Prepares an outbox that is new, so that its first messages reach the subscribers of other services too. Each service finds the
 //! outbox at another time, and a fan-out makes copies only for the subscribers that have registered by then.
 
+use std::collections::BTreeSet;
+
 use crate::{
     DatabasePool, Error,
-    collect::CollectVec as _,
     error::Context as _,
     relay::{Setup, connection::with_session},
-    sorted::VecSet,
     store::{self, Subscription, Table},
 };
 
@@ -35,7 +35,7 @@ impl Arrival {
         if !self.is_late && !self.was_empty {
             return Ok(());
         }
-        let mut common: Option<VecSet<(String, String)>> = None;
+        let mut common: Option<BTreeSet<(String, String)>> = None;
         for table in &self.siblings {
             let sibling = store::reach(setup.outbox.in_table(table.clone()).prepared(), pool)?;
             let listed = sibling.admin().subscribers().await;
@@ -77,8 +77,8 @@ impl Arrival {
 
 /// Picks the first, the middle and the last of the outboxes other than `own`.
 pub(super) fn siblings(all: &[&Table], own: &Table) -> Vec<Table> {
-    let others = all.iter().filter(|table| **table != own).collect_vec();
-    let picked = VecSet::from_iter([0, others.len() / 2, others.len().saturating_sub(1)]);
+    let others: Vec<_> = all.iter().filter(|table| **table != own).collect();
+    let picked = BTreeSet::from_iter([0, others.len() / 2, others.len().saturating_sub(1)]);
     let picked = picked.into_iter().filter_map(|n| others.get(n));
-    picked.map(|table| Table::clone(table)).collect_vec()
+    picked.map(|table| Table::clone(table)).collect()
 }

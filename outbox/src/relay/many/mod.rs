@@ -7,6 +7,7 @@ mod survey;
 
 use std::{
     any::Any,
+    collections::BTreeMap,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{Arc, Mutex},
     time::Duration,
@@ -25,9 +26,7 @@ use super::{
 };
 use crate::{
     Error, Origin,
-    collect::CollectVec as _,
     row::route::{Queue, Route, Variant},
-    sorted::{SortShared as _, VecMap},
     store::Wanted,
 };
 
@@ -93,7 +92,7 @@ pub(super) fn run(
 
 /// Describes the rows that count as work: those that the relay claims, fans out, or moves into lanes.
 fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
-    let mut routes = setup.served.iter().map(|served| served.route).collect_vec();
+    let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
     for entry in &builder.entries {
         let queue = Queue::published(entry.info.topic);
         let versions = entry
@@ -102,13 +101,9 @@ fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
         let variants = versions.flat_map(|version| builder.variants(entry, version));
         routes.extend(variants.map(|variant| Route::unordered(queue, variant)));
     }
-    routes.sort_shared();
+    routes.sort();
     routes.dedup();
-    let ordered = setup
-        .ordered
-        .iter()
-        .map(|ordered| ordered.queue)
-        .collect_vec();
+    let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.queue).collect();
     Wanted::new(&routes, &ordered)
 }
 
@@ -117,7 +112,7 @@ impl Many {
     async fn follow_the_list(self: &Arc<Self>) {
         let config = &self.setup.config;
         let Some(list) = &config.outboxes else { return };
-        let (mut found, mut surveys) = (Vec::new(), VecMap::new());
+        let (mut found, mut surveys) = (Vec::new(), BTreeMap::new());
         // The outboxes of databases that are listed later have appeared while the relay was running.
         let mut is_late = false;
         loop {

@@ -1,6 +1,10 @@
 //! The task that finds the outboxes of one database, and wakes those that have work.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::{sync::watch, time::Instant};
 
@@ -11,7 +15,6 @@ use super::{
 };
 use crate::{
     Error, Origin,
-    collect::CollectVec as _,
     relay::{
         Mode,
         builder::outboxes::{OtherDatabase, Tables},
@@ -21,7 +24,6 @@ use crate::{
         upkeep::purge,
     },
     router::forwards::kept,
-    sorted::{SortShared as _, VecMap, VecSet},
     store::{self, Table, connect_briefly},
 };
 
@@ -66,9 +68,9 @@ struct Survey<'m> {
     name: Option<String>,
     database: Arc<Database>,
     connection: Connection,
-    members: VecMap<Table, Member>,
+    members: BTreeMap<Table, Member>,
     /// The tables for which the survey's statement failed. They are skipped until the list is next refreshed.
-    refused: VecSet<Table>,
+    refused: BTreeSet<Table>,
     /// The error for an invalid table name in the last listing, if there was one.
     misnamed: Option<String>,
     listed_at: Option<Instant>,
@@ -102,8 +104,8 @@ impl<'m> Survey<'m> {
                 Arc::clone(&many.setup.breaks),
                 settle::limits(config.store_timeout),
             ),
-            members: VecMap::new(),
-            refused: VecSet::new(),
+            members: BTreeMap::new(),
+            refused: BTreeSet::new(),
             misnamed: None,
             listed_at: None,
             is_late,
@@ -133,7 +135,7 @@ impl<'m> Survey<'m> {
             let found = self.list(tables).await?;
             self.follow(found).await;
         }
-        let all = self.members.keys().cloned().collect_vec();
+        let all: Vec<_> = self.members.keys().cloned().collect();
         let (mut with_work, mut result) = (Vec::new(), Ok(()));
         for some in all.chunks(AT_ONCE) {
             result = self.look(some, &mut with_work).await;
@@ -167,7 +169,7 @@ impl<'m> Survey<'m> {
                     let schemas = schemas.iter().filter(|schema| schema.starts_with(prefix));
                     schemas
                         .map(|schema| format!("{schema}.{own}"))
-                        .collect_vec()
+                        .collect::<Vec<_>>()
                 }
             });
         }
@@ -180,14 +182,14 @@ impl<'m> Survey<'m> {
             names
                 .iter()
                 .flat_map(|name| Table::parse(name))
-                .collect_vec()
+                .collect::<Vec<_>>()
         };
-        Ok(names.iter().map(parsed).collect_vec())
+        Ok(names.iter().map(parsed).collect())
     }
 
     /// Makes the tables of these entries the ones that are served.
     async fn follow(&mut self, entries: Vec<Vec<Table>>) {
-        let found = VecSet::from_iter(entries.iter().flatten());
+        let found = BTreeSet::from_iter(entries.iter().flatten());
         if !self.members.keys().eq(found.iter().copied()) {
             // Reconnect, because the server caches a large plan for each statement of the previous list.
             self.connection.close().await;
@@ -196,8 +198,8 @@ impl<'m> Survey<'m> {
         for tables in &entries {
             // Outboxes that are new themselves may not have all their subscribers yet.
             let is_settled = |table: &&Table| !self.is_late || self.members.contains_key(*table);
-            let mut settled = tables.iter().filter(is_settled).collect_vec();
-            settled.sort_shared();
+            let mut settled: Vec<_> = tables.iter().filter(is_settled).collect();
+            settled.sort();
             for table in tables {
                 if !self.members.contains_key(table) {
                     let origin = Origin::new(self.name.clone(), table.clone());
@@ -223,10 +225,10 @@ impl<'m> Survey<'m> {
         tables: &'t [Table],
         with_work: &mut Vec<&'t Table>,
     ) -> Result<(), Error> {
-        let tables = tables
+        let tables: Vec<_> = tables
             .iter()
             .filter(|table| !self.refused.contains(table))
-            .collect_vec();
+            .collect();
         // Busy outboxes are queried along with the others, so that the statement's text does not change.
         if tables.iter().all(|table| self.members[table].is_busy()) {
             return Ok(());

@@ -14,10 +14,8 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, fan_out::Readers, maintain::TopicLane};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{Mode, connection::with_session, scheduler::lane_share::LaneShare},
     row::{fnv::hash_32, lane::LANES},
-    sorted::SortShared as _,
     store::Participation,
 };
 
@@ -77,12 +75,12 @@ impl LaneHolder<'_> {
     /// Acquires lanes that no relay holds.
     pub(super) async fn acquire(&mut self, topics: &[usize]) -> Result<(), Error> {
         let mut vacant = Vec::new();
-        let offered = topics
+        let offered: Vec<_> = topics
             .iter()
             .map(|&topic| (topic, self.sort_free_lanes(topic, &mut vacant)))
-            .collect_vec();
+            .collect();
         for n in self
-            .take(&vacant.iter().map(|(lane, _)| *lane).collect_vec())
+            .take(&vacant.iter().map(|(lane, _)| *lane).collect::<Vec<_>>())
             .await?
         {
             let (((topic, lane), why), now) = (vacant[n], Instant::now());
@@ -157,7 +155,7 @@ impl LaneHolder<'_> {
                 let (holding, leader) = (&self.topics[*topic], self.leader(*topic));
                 let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
                 let mut missing = held..holding.share.lanes;
-                lanes.sort_shared_by_key(|lane| holding.share.distance(*lane));
+                lanes.sort_by_key(|lane| holding.share.distance(*lane));
                 let chosen = lanes.extract_if(.., |lane| match leader {
                     Some(leader) => self.topics[leader].lanes[*lane].is_ours(),
                     None => missing.next().is_some(),
@@ -201,7 +199,7 @@ impl LaneHolder<'_> {
                 .iter()
                 .zip(&relay.reports)
                 .filter(|it| it.1.part == Participation::SteppedBack);
-            let left = left.map(|(route, _)| &route.queue).collect_vec();
+            let left: Vec<_> = left.map(|(route, _)| &route.queue).collect();
             for queue in relay.ordered.iter().filter(|queue| !left.contains(queue)) {
                 let (all, earlier) = counts.entry(queue.borrowed()).or_default();
                 *all += 1;
@@ -231,12 +229,12 @@ impl LaneHolder<'_> {
         if topics.iter().any(|topic| self.may_release(*topic)) {
             self.count_relays(COUNT_INTERVAL).await?;
         }
-        let mut topics = topics
+        let mut topics: Vec<_> = topics
             .iter()
             .map(|&topic| (self.leader(topic), topic))
-            .collect_vec();
+            .collect();
         // The leaders choose first.
-        topics.sort_shared();
+        topics.sort();
         let mut left = Vec::new();
         for &(leader, topic) in &topics {
             if let Some(leader) = leader {
@@ -251,7 +249,7 @@ impl LaneHolder<'_> {
             }
             self.choose_surplus(topic, in_flight, &mut left);
         }
-        left.sort_shared();
+        left.sort();
         // A lane that cannot be released expires, because it is no longer renewed.
         let released = self.release(&left).await;
         for (topic, lane) in left {
@@ -286,11 +284,11 @@ impl LaneHolder<'_> {
             .step_back(self.run.setup.ordered[topic].first)
             .has_few_failures();
         let holding = &mut self.topics[topic];
-        let mut held = (0..LANES)
+        let mut held: Vec<_> = (0..LANES)
             .filter(|lane| holding.lanes[*lane].is_in_order())
-            .collect_vec();
+            .collect();
         // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
-        held.sort_shared_by_key(|lane| {
+        held.sort_by_key(|lane| {
             (
                 declined[*lane],
                 Reverse(in_flight[*lane]),

@@ -12,10 +12,8 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::scheduler::capacity::Room,
     row::lane::{LANES, LaneKey},
-    sorted::SortShared as _,
     store::Scan,
 };
 
@@ -29,7 +27,7 @@ impl LaneHolder<'_> {
     ) -> Result<Step, Error> {
         let holding = &self.topics[topic];
         keys.retain(|key| self.is_open(topic, key.lane()));
-        keys.sort_shared_by_key(|key| (Some(*key) <= holding.last_key, *key));
+        keys.sort_by_key(|key| (Some(*key) <= holding.last_key, *key));
         // A fan-out does not report its rows by key.
         let at_once = match holding.readers == Readers::Several || kind == ClaimKind::Suspect {
             true => 1,
@@ -59,17 +57,14 @@ impl LaneHolder<'_> {
         keys: &[LaneKey],
         kind: ClaimKind,
     ) -> Result<bool, Error> {
-        let mut lanes = keys.iter().map(|key| key.lane()).collect_vec();
-        lanes.sort_shared();
+        let mut lanes: Vec<_> = keys.iter().map(|key| key.lane()).collect();
+        lanes.sort();
         lanes.dedup();
         let Some((room, _permit)) = self.room_for(topic, &lanes, kind) else {
             return Ok(false);
         };
         let scans = scans(keys, &lanes, &room);
-        let asked = scans
-            .iter()
-            .filter_map(|scan| scan.blocked_key)
-            .collect_vec();
+        let asked: Vec<_> = scans.iter().filter_map(|scan| scan.blocked_key).collect();
         let holding = &mut self.topics[topic];
         holding.last_key = asked.last().copied();
         if kind == ClaimKind::Suspect {

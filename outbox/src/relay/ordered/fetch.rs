@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Mode,
         connection::with_session,
@@ -195,7 +194,9 @@ impl LaneHolder<'_> {
                 lanes: claimed,
                 is_cut,
                 ..
-            }) = self.claim(topic, scans.collect_vec(), &room, kind).await?
+            }) = self
+                .claim(topic, scans.collect::<Vec<_>>(), &room, kind)
+                .await?
             else {
                 last.extend(lanes);
                 round = Step::Again;
@@ -277,10 +278,10 @@ impl LaneHolder<'_> {
         room: &Room,
         kind: ClaimKind,
     ) -> Result<Option<Claimed>, Error> {
-        let asked = scans
+        let asked: Vec<_> = scans
             .iter()
             .map(|scan| (scan.number, scan.blocked_key))
-            .collect_vec();
+            .collect();
         let (fans_out, sent) = (
             self.topics[topic].readers == Readers::Several,
             Instant::now(),

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, KeptLane},
@@ -35,7 +34,7 @@ impl LaneHolder<'_> {
                 token: holding.restored_with[number].filter(|_| lane.is_in_order()),
             })
         });
-        ours.collect_vec()
+        ours.collect()
     }
 
     /// Renews the hold on the lanes. A lane whose hold has expired is lost.
@@ -61,7 +60,9 @@ impl LaneHolder<'_> {
             return Ok(());
         };
         // A locked lane must not cost the other topics their lanes.
-        let topics = Vec::from_iter(lanes.chunk_by(|one, other| one.queue == other.queue));
+        let topics: Vec<_> = lanes
+            .chunk_by(|one, other| one.queue == other.queue)
+            .collect();
         let mut locked = Vec::new();
         for &of_topic in &topics {
             let has_time = topics.len() > 1 && locked.len() < MOST_LOCKED;

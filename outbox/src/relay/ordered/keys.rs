@@ -11,7 +11,6 @@ use uuid::Uuid;
 
 use super::{batches::Gathered, lanes::LaneStates};
 use crate::{
-    collect::CollectVec as _,
     relay::{
         deliver::{in_flight::InFlight, leased::Leased},
         support::locked,
@@ -140,7 +139,7 @@ impl TopicState {
             rows.append(&mut of_lanes[scan.number]);
             first..rows.len()
         });
-        let of_scans = of_scans.collect_vec();
+        let of_scans: Vec<_> = of_scans.collect();
         store::InFlightRows {
             rows,
             of_scans,
@@ -203,7 +202,7 @@ impl TopicState {
             .blocked
             .iter()
             .filter(|it| *it.1 != Blocked::ByDeadLetter);
-        pending.map(|(key, _)| *key).collect_vec()
+        pending.map(|(key, _)| *key).collect()
     }
 
     pub(super) fn add_behind_pause(&self, key: LaneKey, text: String, due_at: DbTime) {
@@ -211,7 +210,7 @@ impl TopicState {
     }
 
     pub(super) fn behind_pauses(&self) -> Vec<(String, DbTime)> {
-        self.keys().behind_pauses.values().cloned().collect_vec()
+        self.keys().behind_pauses.values().cloned().collect()
     }
 
     /// Sets the keys that are not claimed. Any other key is checked by the gate again when it is due.

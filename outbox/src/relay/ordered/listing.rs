@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use super::{LaneHolder, keys::Blocked};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{connection::with_session, status::health::Operation},
 };
 
@@ -22,14 +21,14 @@ impl LaneHolder<'_> {
         }
         let (run, began) = (self.run, Instant::now());
         // The result is authoritative only for keys that had no rows in flight before the query.
-        let busy = topics
+        let busy: Vec<_> = topics
             .iter()
             .map(|it| run.ordered_topics[*it].busy(&run.in_flight))
-            .collect_vec();
-        let queues = topics
+            .collect();
+        let queues: Vec<_> = topics
             .iter()
             .map(|it| run.setup.ordered[*it].queue)
-            .collect_vec();
+            .collect();
         let listed = with_session!(self.connection, "listing blocked keys", |session| session
             .blocked_keys(&queues))?;
         let mut found = vec![HashMap::new(); topics.len()];

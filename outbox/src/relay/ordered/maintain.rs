@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
     store::{Fault, LaneId, Restorer},
@@ -24,9 +23,9 @@ pub(super) type TopicLane = (usize, usize);
 impl LaneHolder<'_> {
     /// Maintains the topics whose last turn has succeeded. Returns `None` if each has to do that separately.
     pub(super) async fn maintain_all(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
-        let topics = (0..self.topics.len())
+        let topics: Vec<_> = (0..self.topics.len())
             .filter(|it| !self.backoffs.has_failed(*it))
-            .collect_vec();
+            .collect();
         if Instant::now() < self.apart_until {
             return Ok(None);
         }
@@ -86,7 +85,7 @@ impl LaneHolder<'_> {
 
     /// The lanes of all topics that meet a condition.
     pub(super) fn lanes_where(&self, condition: impl Fn(usize, usize) -> bool) -> Vec<TopicLane> {
-        lanes_of(&Vec::from_iter(0..self.topics.len()), condition)
+        lanes_of(&(0..self.topics.len()).collect::<Vec<_>>(), condition)
     }
 
     pub(super) fn ids(&self, lanes: &[TopicLane]) -> Vec<LaneId<'static>> {
@@ -94,7 +93,7 @@ impl LaneHolder<'_> {
         lanes
             .iter()
             .map(|&(topic, lane)| (ordered[topic].queue, lane))
-            .collect_vec()
+            .collect()
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
@@ -115,13 +114,13 @@ impl LaneHolder<'_> {
             return Ok(step);
         }
         let ids = self.ids(&due);
-        let by = due
+        let by: Vec<_> = due
             .iter()
             .map(|&(topic, lane)| Restorer {
                 token: self.topics[topic].token,
                 before: self.topics[topic].restored_with[lane],
             })
-            .collect_vec();
+            .collect();
         let mut together = Vec::new();
         if due.len() > 1 {
             match with_session!(self.connection, "restoring lanes", |session| session
@@ -182,5 +181,5 @@ fn lanes_of(topics: &[usize], condition: impl Fn(usize, usize) -> bool) -> Vec<T
         .iter()
         .flat_map(|&topic| (0..LANES).map(move |lane| (topic, lane)));
     all.filter(|&(topic, lane)| condition(topic, lane))
-        .collect_vec()
+        .collect()
 }

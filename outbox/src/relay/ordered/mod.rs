@@ -24,7 +24,7 @@ mod start;
 mod topic;
 mod watermark;
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -56,9 +56,7 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     row::lane::LANES,
-    sorted::VecSet,
     store::{DbTime, Fault, Limits},
 };
 
@@ -98,7 +96,7 @@ pub(in crate::relay) async fn run(
         first_group: 0,
         groups_go_first: false,
         apart_until: Instant::now(),
-        topics: topics.collect_vec(),
+        topics: topics.collect(),
         groups: Vec::new(),
         keys: Workers::new(&run.deliveries),
         renewed_at: Instant::now(),
@@ -171,7 +169,7 @@ struct LaneHolder<'r> {
     /// A publisher sent a notification before this round.
     is_notified: bool,
     /// The lanes from which the next step claims instead of running a full round.
-    announced: Option<VecSet<(usize, usize)>>,
+    announced: Option<BTreeSet<(usize, usize)>>,
     /// The current step interrupted an idle wait for new rows, which would have ended at this time.
     woken_before: Option<Instant>,
     /// Some work can continue only after in-flight rows have been settled.

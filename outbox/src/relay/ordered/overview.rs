@@ -3,7 +3,6 @@
 use super::{LaneHolder, RoundKind, fan_out::Readers, topic::ClaimedBy};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{connection::with_session, setup::served::Part},
     row::lane::LANES,
 };
@@ -13,7 +12,7 @@ impl LaneHolder<'_> {
     /// its own statements.
     pub(super) async fn read_overview(&mut self, is_poll: bool) -> Result<(), Error> {
         let (run, ordered) = (self.run, &self.run.setup.ordered);
-        let topics = (0..ordered.len())
+        let topics: Vec<_> = (0..ordered.len())
             .filter(|&topic| match is_poll {
                 true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
                 false => {
@@ -23,12 +22,12 @@ impl LaneHolder<'_> {
                         && (0..LANES).any(|lane| self.is_open(topic, lane))
                 }
             })
-            .collect_vec();
+            .collect();
         // A drain must know that nothing is left, and an outcome could change that after the overview.
         if self.round == RoundKind::Unsettled || (!is_poll && topics.len() < 2) {
             return Ok(());
         }
-        let queues = topics
+        let queues: Vec<_> = topics
             .iter()
             .map(|&topic| {
                 let watermarks = self.topics[topic]
@@ -36,7 +35,7 @@ impl LaneHolder<'_> {
                     .map(|watermark| watermark.at());
                 (ordered[topic].queue, watermarks)
             })
-            .collect_vec();
+            .collect();
         let overviews = with_session!(self.connection, "looking for due messages", |session| {
             session.lane_overview(run.id, &queues, is_poll)
         });

@@ -7,10 +7,8 @@ use tokio::time::Instant;
 use super::{Lane, LaneHolder, Step, fan_out::Readers};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{Mode, connection::with_session},
     row::lane::LANES,
-    sorted::SortShared as _,
     store::{DbTime, LaneProbe},
 };
 
@@ -61,7 +59,7 @@ impl LaneHolder<'_> {
         let first = (holding.first + 1) % LANES;
         holding
             .due
-            .sort_shared_by_key(|number| (number + LANES - first) % LANES);
+            .sort_by_key(|number| (number + LANES - first) % LANES);
         holding.first = first;
 
         // All lanes linger together, because messages from any of them can join the same batch.
@@ -117,6 +115,6 @@ impl LaneHolder<'_> {
             }
         };
         let held = (0..LANES).filter(|number| holding.lanes[*number] == Lane::Held);
-        held.map(|number| (number, from[number])).collect_vec()
+        held.map(|number| (number, from[number])).collect()
     }
 }

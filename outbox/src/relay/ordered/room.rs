@@ -3,16 +3,13 @@
 use tokio::time::Instant;
 
 use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind, lanes::LaneStates};
-use crate::{
-    collect::CollectVec as _,
-    relay::{
-        Run,
-        scheduler::{
-            Claimant, Permit, Request,
-            capacity::{LaneDemand, Room, SPARE},
-            lane_prefetch::LanePrefetch,
-            memory::{QueueBudget, Reservation},
-        },
+use crate::relay::{
+    Run,
+    scheduler::{
+        Claimant, Permit, Request,
+        capacity::{LaneDemand, Room, SPARE},
+        lane_prefetch::LanePrefetch,
+        memory::{QueueBudget, Reservation},
     },
 };
 
@@ -154,7 +151,7 @@ impl Load<'_> {
             let spare = most_stalled.saturating_sub(stalled.sum());
             prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
         });
-        rooms.collect_vec()
+        rooms.collect()
     }
 
     /// Gives the idle lanes a few rows, because other messages of the group may be using the room while they wait for these.

@@ -1,14 +1,12 @@
 //! Finds the lanes and keys that wait for a version which this relay does not read. A claim just stops at such a row.
 
-use std::mem::take;
+use std::{collections::BTreeSet, mem::take};
 
 use super::{Lane, LaneHolder, fan_out::Readers, fetch::Claimed};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{connection::with_session, status::health::Operation},
     row::lane::{LANES, LaneKey},
-    sorted::VecSet,
 };
 
 /// A lane, or the queue of one of its keys.
@@ -18,8 +16,8 @@ type Place = (usize, Option<LaneKey>);
 #[derive(Default)]
 pub(super) struct Stalls {
     /// The places whose claims have been empty since the last poll, and in the period before it.
-    empty: [VecSet<Place>; 2],
-    confirmed: VecSet<Place>,
+    empty: [BTreeSet<Place>; 2],
+    confirmed: BTreeSet<Place>,
 }
 
 impl Stalls {
@@ -50,11 +48,11 @@ impl LaneHolder<'_> {
             empty: [recent, earlier],
             confirmed,
         } = take(&mut holding.stalls);
-        let mut places = confirmed
+        let mut places: Vec<_> = confirmed
             .iter()
             .chain(recent.intersection(&earlier))
             .copied()
-            .collect_vec();
+            .collect();
         holding.stalls.empty[1] = recent;
         let is_claiming = !holding.is_paused && holding.readers == Readers::One;
         // One place of each lane is enough, however many of its keys are blocked.

@@ -8,7 +8,6 @@ use super::{
     LaneHolder, deliver::KeyDelivery, group::places::Proof, keys::InOrder, lanes::GroupLoad,
 };
 use crate::{
-    collect::CollectVec as _,
     handler::lease::Lease,
     lifecycle::Reclaim,
     relay::{Run, deliver::leased::Leased, run::activity::Task, status::counts::add},
@@ -89,7 +88,7 @@ pub(super) fn lease_all(
     };
     let rows = leasing.leases(rows.len()).zip(rows);
     rows.map(|(lease, row)| leasing.row(topic, row, lease, None))
-        .collect_vec()
+        .collect()
 }
 
 impl LaneHolder<'_> {
@@ -109,7 +108,7 @@ impl LaneHolder<'_> {
         self.keys.add(
             first
                 .map(|(key, first)| KeyDelivery { topic, key, first })
-                .collect_vec(),
+                .collect::<Vec<_>>(),
         );
     }
 }

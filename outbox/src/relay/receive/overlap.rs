@@ -1,7 +1,7 @@
 //! Finds other services that receive the same topic into the same outbox. Their messages share one queue, so each service handles some
 //! of them twice, and may miss others.
 
-use std::{convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use crate::{
     relay::{
@@ -10,7 +10,6 @@ use crate::{
         connection::{Connection, with_session},
         status::health::Operation,
     },
-    sorted::VecSet,
     store::{Endpoint, EndpointRole, LiveRelay},
 };
 
@@ -46,7 +45,7 @@ fn overlap(own: &[Endpoint], plan: &Plan, relay: &LiveRelay) -> Option<String> {
                     && endpoint.subscriber.is_none()
                     && (endpoint.role == EndpointRole::Source) == of_sources
             });
-            VecSet::from_iter(matching.map(|endpoint| &endpoint.name))
+            BTreeSet::from_iter(matching.map(|endpoint| &endpoint.name))
         });
         !ours.is_empty() && !theirs.is_empty() && ours.is_disjoint(&theirs)
     };

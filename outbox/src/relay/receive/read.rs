@@ -14,7 +14,6 @@ use super::{
     writer::{Failure, Pending, Writer},
 };
 use crate::{
-    collect::CollectVec as _,
     error::Kind,
     meter,
     relay::{
@@ -290,7 +289,7 @@ impl<'r, 't> Reading<'r, 't> {
         let (plan, began) = (self.plan, Instant::now());
         let topics = plan.converter.topics.values();
         let topics = topics.map(|accepted| (accepted.topic, accepted.versions.clone()));
-        let topics = topics.chain([(UNROUTED, 0..=0)]).collect_vec();
+        let topics: Vec<_> = topics.chain([(UNROUTED, 0..=0)]).collect();
         let backlog = with_session!(
             self.writer.connection,
             "counting a source's backlog",

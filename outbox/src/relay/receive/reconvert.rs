@@ -8,7 +8,6 @@ use uuid::Uuid;
 use super::writer::Writer;
 use crate::{
     Error,
-    collect::CollectVec as _,
     decode::UNREADABLE,
     relay::{Setup, connection::with_session},
     seal,
@@ -23,13 +22,13 @@ impl Writer<'_> {
     /// Lists the rows that wait for their conversion.
     pub(in crate::relay) async fn redriven(&mut self) -> Result<Vec<Uuid>, Error> {
         let source = &self.converter.options.name;
-        let topics = self
+        let topics: Vec<_> = self
             .converter
             .topics
             .keys()
             .copied()
             .chain([UNROUTED])
-            .collect_vec();
+            .collect();
         with_session!(self.connection, "listing redriven records", |session| {
             session.requested_conversions(source, &topics)
         })

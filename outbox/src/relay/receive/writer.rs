@@ -1,17 +1,14 @@
 //! Stores the records of a source in their order, after any unrouted records that this build can route.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use uuid::Uuid;
 
 use crate::{
-    Error,
-    collect::CollectVec as _,
-    meter,
+    Error, meter,
     relay::connection::{Connection, with_session},
     router::forwards::kept,
     seal,
-    sorted::VecMap,
     source::{
         Record, UNROUTED,
         convert::{Converted, Converter, Form},
@@ -80,7 +77,7 @@ impl Pending {
             replaces: None,
         });
         Self {
-            items: items.collect_vec(),
+            items: items.collect(),
             ..Self::default()
         }
     }
@@ -108,7 +105,7 @@ impl<'t> Writer<'t> {
     pub(in crate::relay) async fn register(&mut self) -> Result<(), Error> {
         let (name, topics) = (
             self.name(),
-            self.converter.topics.keys().copied().collect_vec(),
+            self.converter.topics.keys().copied().collect::<Vec<_>>(),
         );
         let source = with_session!(self.connection, "registering a source", |session| async {
             session.register_source(name, &topics).await?;
@@ -144,7 +141,7 @@ impl<'t> Writer<'t> {
                 session.unrouted(name, UNROUTED, since)
             })?;
             for chunk in listed.chunks(UNROUTED_CHUNK) {
-                let ids = chunk.iter().map(|(_, id)| *id).collect_vec();
+                let ids: Vec<_> = chunk.iter().map(|(_, id)| *id).collect();
                 let mut rows =
                     with_session!(self.connection, "reading unrouted records", |session| {
                         session.unrouted_rows(&ids)
@@ -248,10 +245,10 @@ impl<'t> Writer<'t> {
             tokio::task::coop::consume_budget().await;
         }
         let items = &items[..taken];
-        let replaces = items
+        let replaces: Vec<_> = items
             .iter()
             .filter_map(|item| Some(item.replaces.as_ref()?.0))
-            .collect_vec();
+            .collect();
         let is_from_broker = replaces.is_empty();
         let last = items
             .last()
@@ -262,7 +259,7 @@ impl<'t> Writer<'t> {
             holder: self.holder,
             position: last.and_then(|item| item.record.position.as_deref()),
             records: (items.len() - replaces.len()) as u64,
-            rows: converted.iter().map(|one| &one.row).collect_vec(),
+            rows: converted.iter().map(|one| &one.row).collect(),
             unrouted: is_from_broker.then_some(self.examined),
             routing: self.routing,
             replaces,
@@ -288,7 +285,7 @@ impl<'t> Writer<'t> {
             tracing::error!(source = name, "a record was refused: {why}");
             meter::received(name, "refused", 1);
         }
-        let mut outcomes = VecMap::from_iter(
+        let mut outcomes = BTreeMap::from_iter(
             ["conflict", "duplicate", "stored", "unreadable", "unrouted"]
                 .map(|outcome| (outcome, 0)),
         );

@@ -1,12 +1,13 @@
 //! Groups the findings of a rehearsal, in memory that does not grow with the number of rows.
 
+use std::collections::BTreeMap;
+
 use super::{
     RehearsalGroup, RehearsalReport,
     readers::{Finding, Problem},
 };
 use crate::{
     relay::support::error_text::ErrorTexts,
-    sorted::VecMap,
     store::{SAMPLE_IDS, ScannedRow},
 };
 
@@ -30,7 +31,7 @@ pub(super) struct Tally {
 struct Groups {
     messages: u64,
     /// The keys are the topic, the subscriber and the version.
-    by_version: VecMap<(String, Option<String>, u32), Vec<RehearsalGroup>>,
+    by_version: BTreeMap<(String, Option<String>, u32), Vec<RehearsalGroup>>,
     groups: usize,
     is_truncated: bool,
 }

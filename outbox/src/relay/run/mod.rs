@@ -39,7 +39,7 @@ use super::{
     traffic::tally::Tallies,
     wake::Wake,
 };
-use crate::{Error, collect::CollectVec as _, store::Settlement};
+use crate::{Error, store::Settlement};
 
 /// One run of a relay, from its start to its last settle.
 pub(super) struct Run {
@@ -152,7 +152,7 @@ impl Run {
             mode,
             in_flight: InFlight::new(setup.config.prefetch()),
             slots,
-            budgets: budgets.collect_vec(),
+            budgets: budgets.collect(),
             activity: Activity::default(),
             outcomes,
             scheduler: Scheduler::new(setup, mode, isolated_runs),
@@ -166,7 +166,7 @@ impl Run {
                 .ordered
                 .iter()
                 .map(|_| TopicState::default())
-                .collect_vec(),
+                .collect(),
             gate: ordered::group::gate::Gate::default(),
             counters,
             tallies: Tallies::of(&setup.served),

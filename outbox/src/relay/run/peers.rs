@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Run, Setup,
         connection::{Connection, until_stopped, with_session},
@@ -94,7 +93,7 @@ impl Peers {
             Workload { routes, step_back }
         });
         Self {
-            workloads: workloads.collect_vec(),
+            workloads: workloads.collect(),
             of_routes,
             view: Mutex::default(),
             turns: Mutex::default(),
@@ -169,10 +168,10 @@ impl Run {
         announced: &mut Vec<Participation>,
     ) -> Result<(), Error> {
         let (peers, is_listening) = (&self.peers, self.peers.is_listening.load(Relaxed));
-        let parts = locked(&peers.reported)
+        let parts: Vec<_> = locked(&peers.reported)
             .iter()
             .map(|report| report.part)
-            .collect_vec();
+            .collect();
         let has_news = self.is_notified() && parts != *announced;
         let max_age = if peers.is_outdated.swap(false, Relaxed) || has_news {
             Duration::ZERO
@@ -337,7 +336,7 @@ impl Run {
                         succeeded_at: report.succeeded_ms_ago.and_then(time),
                     })
                 });
-            locked(step_back).set_peers(peers.collect_vec());
+            locked(step_back).set_peers(peers.collect::<Vec<_>>());
         }
         let place = |route: usize| {
             let others = entries(route).iter().filter(|it| {
@@ -351,7 +350,9 @@ impl Run {
             }
         };
         if self.peers.is_listening.load(Relaxed) {
-            self.peers.turns().places = (0..self.setup.routes().len()).map(place).collect_vec();
+            self.peers.turns().places = (0..self.setup.routes().len())
+                .map(place)
+                .collect::<Vec<_>>();
         }
     }
 }

@@ -1,11 +1,9 @@
 //! The delays between the relay's own attempts to reach its database.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 use uuid::Uuid;
-
-use crate::{collect::CollectVec as _, sorted::VecMap};
 
 /// A delay that doubles from 100 ms to 2 s. Half of it is random, so that relays do not all retry at the same moment. Where each
 /// failure is logged, the cap also limits the log rate.
@@ -62,11 +60,11 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The routes, topics, lanes or keys whose last statement failed, each with the time of its next try. The others continue meanwhile.
 #[derive(Debug)]
-pub(crate) struct Backoffs<K>(VecMap<K, (Instant, Backoff)>);
+pub(crate) struct Backoffs<K>(BTreeMap<K, (Instant, Backoff)>);
 
 impl<K> Default for Backoffs<K> {
     fn default() -> Self {
-        Self(VecMap::new())
+        Self(BTreeMap::new())
     }
 }
 
@@ -127,16 +125,16 @@ impl<K: Ord + Copy> Backoffs<K> {
         size: usize,
         now: Instant,
     ) -> Vec<Vec<T>> {
-        let due = items
+        let due: Vec<_> = items
             .iter()
             .copied()
             .filter(|item| self.is_due(key(*item), now))
-            .collect_vec();
+            .collect();
         let runs =
             due.chunk_by(|one, next| !self.has_failed(key(*one)) && !self.has_failed(key(*next)));
         runs.flat_map(|run| run.chunks(size))
             .map(<[T]>::to_vec)
-            .collect_vec()
+            .collect()
     }
 }
 

@@ -4,7 +4,7 @@
 //! few rows from each.
 
 use super::capacity::{CLAIM_BATCH, Room, SPARE};
-use crate::{collect::CollectVec as _, row::lane::LANES};
+use crate::row::lane::LANES;
 
 /// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
 const TURN: usize = CLAIM_BATCH / 2;
@@ -32,7 +32,7 @@ impl LaneBacklogs {
             return;
         };
         let first = lanes.partition_point(|lane| *lane < self.next);
-        let mut turns = (first..lanes.len()).chain(0..first).collect_vec();
+        let mut turns: Vec<_> = (first..lanes.len()).chain(0..first).collect();
         turns.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
         if turns.is_empty() {
             return;
@@ -69,7 +69,7 @@ mod tests {
             bytes: u32::MAX,
         };
         backlogs.take_turns(
-            &Vec::from_iter(0..LANES),
+            &(0..LANES).collect::<Vec<_>>(),
             &[(unused, unused); LANES],
             &mut room,
         );

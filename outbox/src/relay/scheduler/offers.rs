@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn only_the_latest_failures_are_remembered() {
         let mut offers = Offers::new(Duration::from_secs(2));
-        let messages = Vec::from_iter((0..=2 * REMEMBERED as u128).map(Uuid::from_u128));
+        let messages: Vec<_> = (0..=2 * REMEMBERED as u128).map(Uuid::from_u128).collect();
         messages.iter().for_each(|id| fail(&mut offers, *id));
         assert!(!is_offered(&mut offers, messages[REMEMBERED - 1], 10));
         assert!(is_offered(&mut offers, messages[REMEMBERED], 10));

@@ -8,7 +8,6 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    collect::CollectVec as _,
     relay::scheduler::backoff::{Backoffs, random},
     store::Probe,
 };
@@ -66,13 +65,13 @@ impl Round {
         });
         self.began = Some(now);
         let is_eligible = |route: &usize| self.backed_off.is_due(*route, now);
-        let expired = probe
+        let expired: Vec<_> = probe
             .expired()
             .filter(is_eligible)
             .map(Found::Expired)
-            .collect_vec();
+            .collect();
         let due = probe.due.iter().map(|(route, _)| *route);
-        let mut due = due.filter(is_eligible).collect_vec();
+        let mut due: Vec<_> = due.filter(is_eligible).collect();
         let chance = || self.shuffles.then(|| random().to_bits());
         due.sort_by_cached_key(|route| (self.last_turns.get(route), chance()));
         let due = due.into_iter().map(Found::Due);

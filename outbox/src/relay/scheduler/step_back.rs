@@ -14,7 +14,6 @@ use uuid::Uuid;
 
 use super::offers::Offers;
 use crate::{
-    collect::CollectVec as _,
     row::lane::{LANES, LaneKey},
     store::{ALIVE, DbTime, FailingMessages, Participation, RouteReport, traffic::millis},
 };
@@ -220,7 +219,7 @@ impl StepBack {
         self.series
             .take_if(|it| it.trial.is_none() && it.last.elapsed() >= FORGET_AFTER);
         let successes = self.promising_peers().filter_map(|peer| peer.succeeded_at);
-        let recent = successes.filter(|at| at.elapsed() < ALIVE).collect_vec();
+        let recent: Vec<_> = successes.filter(|at| at.elapsed() < ALIVE).collect();
         let Some(series) = &mut self.series else {
             return;
         };

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     DatabasePool, Error, Outbox,
-    collect::CollectVec as _,
     handler::AnyState,
     meter,
     relay::{
@@ -127,9 +126,9 @@ impl AnyBuilder {
             &outbox.settings().table,
         );
         let unnamed = served.iter().filter(|served| !served.has_name());
-        let unnamed = unnamed.map(Served::without_name).collect_vec();
+        let unnamed: Vec<_> = unnamed.map(Served::without_name).collect();
         served.extend(unnamed);
-        let routes = served.iter().map(|served| served.route).collect_vec();
+        let routes: Vec<_> = served.iter().map(|served| served.route).collect();
         let mut ordered = Vec::new();
         for entry in in_order {
             ordered.push((entry, served.len()));

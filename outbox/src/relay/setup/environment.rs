@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use crate::{
     Error, Outbox, Unavailable,
-    collect::CollectVec as _,
     config::check_environment,
     relay::connection::{Connection, with_session},
     row::route::Route,
@@ -92,12 +91,12 @@ impl Environment {
         let Some((why, since)) = &found.differs else {
             return Vec::new();
         };
-        let mut topics = routes.iter().map(|route| route.queue).collect_vec();
+        let mut topics: Vec<_> = routes.iter().map(|route| route.queue).collect();
         topics.dedup();
         let topics = topics.into_iter();
         topics
             .map(|queue| Unavailable::new(&queue.to_string(), why, *since))
-            .collect_vec()
+            .collect()
     }
 
     /// No code panics while holding this lock.

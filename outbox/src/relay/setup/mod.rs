@@ -26,7 +26,6 @@ use super::{
 };
 use crate::{
     Origin, Outbox,
-    collect::CollectVec as _,
     handler::{AnyState, PoolDemand},
     row::route::Route,
     store::{Handle, ListenerFactory, Store},
@@ -109,7 +108,7 @@ impl Setup {
     pub(super) fn all_routes(&self) -> Vec<Route> {
         self.active()
             .map(|route| self.served[route].route)
-            .collect_vec()
+            .collect()
     }
 
     /// The indexes in `served` of [`all_routes`](Self::all_routes).

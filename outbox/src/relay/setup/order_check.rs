@@ -1,18 +1,19 @@
 //! Warns at startup about routers that lose an order, and refuses those that would lose the order of an event enum.
 
+use std::collections::BTreeMap;
+
 use crate::{
     Error,
     handler::AnyState,
     router::{AnyEntry, Callee, Work},
     row::lane::Order,
-    sorted::VecMap,
 };
 
 /// The destinations of each sink, each with one of its topics.
-type Sinks = VecMap<&'static str, VecMap<String, &'static str>>;
+type Sinks = BTreeMap<&'static str, BTreeMap<String, &'static str>>;
 
 pub(in crate::relay) fn check(entries: &[AnyEntry], state: &AnyState) -> Result<(), Error> {
-    let mut groups = VecMap::<_, Sinks>::new();
+    let mut groups = BTreeMap::<_, Sinks>::new();
     for AnyEntry {
         info, work, module, ..
     } in entries

@@ -12,7 +12,6 @@ use std::{
 
 use crate::{
     Error,
-    collect::CollectVec as _,
     handler::AnyState,
     lifecycle::Retry,
     relay::{
@@ -73,10 +72,7 @@ impl Ordered {
                 subscribers.push(Self::of(entry, queue, Part::Subscriber, *first));
             } else {
                 let versions = *first..=first + newest(&entry.versions());
-                let unnamed = served[versions]
-                    .iter()
-                    .map(Served::without_name)
-                    .collect_vec();
+                let unnamed: Vec<_> = served[versions].iter().map(Served::without_name).collect();
                 let queue = unnamed[0].route.queue;
                 subscribers.push(Self::of(entry, queue, Part::Unnamed, served.len()));
                 served.extend(unnamed);

@@ -156,11 +156,9 @@ impl Script {
         rows.sort_by(|one, other| one.payload.cmp(&other.payload));
         let answer = format!(
             "{note}: {:?}",
-            Vec::from_iter(rows.iter().map(|row| (
-                &row.payload,
-                row.attempts,
-                row.unsettled_before
-            )))
+            rows.iter()
+                .map(|row| (&row.payload, row.attempts, row.unsettled_before))
+                .collect::<Vec<_>>()
         );
         self.claims
             .extend(rows.into_iter().map(|row| (route.queue, claim.token, row)));
@@ -258,12 +256,12 @@ impl Script {
         key: LaneKey,
         held_by: Uuid,
     ) -> Result<String, sqlx::Error> {
-        let rows = Vec::from_iter(
-            self.claims
-                .iter()
-                .filter(|it| it.0 == queue)
-                .map(|it| it.2.id),
-        );
+        let rows: Vec<_> = self
+            .claims
+            .iter()
+            .filter(|it| it.0 == queue)
+            .map(|it| it.2.id)
+            .collect();
         let (limit, all) = (1 + below(3) as u32, 0..rows.len());
         let next = OrderedClaim {
             relay: self.relay,
@@ -306,10 +304,9 @@ impl Script {
         let rows = self.session.claim_in_order(&next).await?;
         let answer = format!(
             "claim {:?}",
-            Vec::from_iter(
-                rows.iter()
-                    .map(|it| (&it.row.payload, it.row.attempts, it.crashes()))
-            )
+            rows.iter()
+                .map(|it| (&it.row.payload, it.row.attempts, it.crashes()))
+                .collect::<Vec<_>>()
         );
         self.claims
             .extend(rows.into_iter().map(|it| (queue, it.token, it.row)));
@@ -459,7 +456,7 @@ macro_rules! on_server {
             .execute(AssertSqlSafe(format!("CREATE DATABASE {name}")))
             .await
             .expect("creates");
-        let host = Vec::from_iter(url.split('/').take(3)).join("/");
+        let host = url.split('/').take(3).collect::<Vec<_>>().join("/");
         let real = real_answers!($pool, format!("{host}/{name}"));
         server
             .execute(AssertSqlSafe(format!("DROP DATABASE {name}")))

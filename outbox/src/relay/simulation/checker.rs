@@ -221,12 +221,11 @@ impl Checker {
 
     /// Checks the rows that were settled since the last time. Discards dead letters, as an operator would.
     pub(super) fn check_settled(&mut self, table: &mut Table) {
-        let dead = Vec::from_iter(
-            table
-                .rows
-                .extract_if(.., |_, row| row.is_dead)
-                .map(|(_, row)| row),
-        );
+        let dead: Vec<_> = table
+            .rows
+            .extract_if(.., |_, row| row.is_dead)
+            .map(|(_, row)| row)
+            .collect();
         for row in table.deleted.drain(..).chain(dead) {
             let copy = (row.number, row.queue.subscriber.clone());
             let may_die = matches!(

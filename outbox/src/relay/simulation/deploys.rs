@@ -123,7 +123,9 @@ fn new_version(fleet: &mut Fleet) {
     fleet.settings.topics.push(VERSIONED);
     fleet.start_several(1 + below(3));
     fleet.traffic(millis(8_000), 10);
-    let keys = Vec::from_iter((0..1 + below(8)).map(|_| format!("key-{}", below(40))));
+    let keys: Vec<_> = (0..1 + below(8))
+        .map(|_| format!("key-{}", below(40)))
+        .collect();
     for key in &keys {
         fleet.publish(VERSIONED, key, Kind::Healthy, Duration::ZERO);
         locked(&fleet.table)

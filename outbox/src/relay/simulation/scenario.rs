@@ -392,12 +392,11 @@ impl Scenario {
                 self.now.since(since.max(advanced_at)) <= bound || is_exempt(message),
                 "{}: no progress for {bound:?}: {message:?} in {:?}",
                 self.describe(),
-                Vec::from_iter(
-                    locked(&self.table)
-                        .rows
-                        .values()
-                        .filter(|row| row.number == number)
-                )
+                locked(&self.table)
+                    .rows
+                    .values()
+                    .filter(|row| row.number == number)
+                    .collect::<Vec<_>>()
             );
         }
     }

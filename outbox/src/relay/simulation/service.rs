@@ -145,7 +145,12 @@ async fn batched(
     batch: Batch<Batched>,
     State(service): State<Service>,
 ) -> Vec<Result<(), HandlerError>> {
-    let _call = service.call(&Vec::from_iter(batch.iter().map(|item| item.delivery.id())));
+    let _call = service.call(
+        &batch
+            .iter()
+            .map(|item| item.delivery.id())
+            .collect::<Vec<_>>(),
+    );
     join_all(batch.iter().map(|item| service.handle(&item.delivery))).await
 }
 
@@ -254,7 +259,7 @@ impl Sink for Service {
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        let _call = self.call(&Vec::from_iter(messages.iter().map(Outgoing::id)));
+        let _call = self.call(&messages.iter().map(Outgoing::id).collect::<Vec<_>>());
         join_all(messages.into_iter().map(|message| self.send(message))).await;
     }
 }

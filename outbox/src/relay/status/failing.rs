@@ -1,6 +1,7 @@
 //! Tracks handlers that keep failing, for `Relay::failing` and for rate-limited warnings.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -10,8 +11,6 @@ use std::{
 
 use tokio::time::Instant;
 use uuid::Uuid;
-
-use crate::{collect::CollectVec as _, sorted::VecMap};
 
 /// A handler or sink that keeps failing. See [`Relay::failing`](crate::Relay::failing).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,10 +61,10 @@ pub(in crate::relay) struct FailingState {
 
 #[derive(Debug, Default)]
 struct Topics {
-    streaks: VecMap<&'static str, Streak>,
-    warned_at: VecMap<&'static str, Instant>,
+    streaks: BTreeMap<&'static str, Streak>,
+    warned_at: BTreeMap<&'static str, Instant>,
     /// When a single failed attempt was last logged as a warning.
-    attempt_warned_at: VecMap<&'static str, Instant>,
+    attempt_warned_at: BTreeMap<&'static str, Instant>,
 }
 
 /// A period in which more of a topic's messages have failed than succeeded.
@@ -179,7 +178,7 @@ impl FailingState {
     pub(in crate::relay) fn failing(&self) -> Vec<Failing> {
         let topics = self.topics();
         let streaks = topics.streaks.values().filter(|streak| streak.goes_on());
-        streaks.map(|streak| streak.told.clone()).collect_vec()
+        streaks.map(|streak| streak.told.clone()).collect()
     }
 
     /// Clears all streaks. Called when the last run ends.

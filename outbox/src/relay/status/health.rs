@@ -1,6 +1,7 @@
 //! Tracks a relay's health, and logs changes to it.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex, PoisonError,
@@ -10,7 +11,7 @@ use std::{
 };
 
 use super::failing::FailingState;
-use crate::{Unavailable, collect::CollectVec as _, meter, sorted::VecMap};
+use crate::{Unavailable, meter};
 
 /// The health of a relay. See [`Relay::health`](crate::Relay::health).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -177,7 +178,7 @@ pub(in crate::relay) struct HealthState {
     runs: AtomicUsize,
     /// Whether a heartbeat or a survey has succeeded since the relay was started.
     has_connected: AtomicBool,
-    troubles: Mutex<VecMap<Operation, Trouble>>,
+    troubles: Mutex<BTreeMap<Operation, Trouble>>,
     /// The number of entries in `troubles`. Successes are frequent and rarely remove one, so they check this before taking the lock.
     open: AtomicUsize,
     /// Handler failures are tracked separately, because they do not degrade the relay.
@@ -247,7 +248,7 @@ impl HealthState {
                 }
                 _ => None,
             });
-        lacks.collect_vec()
+        lacks.collect()
     }
 
     /// The error of an operation that is currently failing.
@@ -279,7 +280,7 @@ impl HealthState {
         if self.runs.load(Ordering::SeqCst) == 0 {
             return Health::Stopped;
         }
-        let troubles = self.troubles().values().cloned().collect_vec();
+        let troubles: Vec<_> = self.troubles().values().cloned().collect();
         if troubles.is_empty() {
             Health::Live
         } else {
@@ -293,7 +294,7 @@ impl HealthState {
         Running(Arc::clone(self))
     }
 
-    fn troubles(&self) -> std::sync::MutexGuard<'_, VecMap<Operation, Trouble>> {
+    fn troubles(&self) -> std::sync::MutexGuard<'_, BTreeMap<Operation, Trouble>> {
         self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use crate::{Relay, collect::CollectVec as _, meter, relay::RelayHandle, store::Backlog};
+use crate::{Relay, meter, relay::RelayHandle, store::Backlog};
 
 /// The state of a source in one relay. Returned by [`Relay::sources`]. The numbers are updated about every five seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl<S> Relay<S> {
             .sources
             .iter()
             .map(|plan| plan.status.get())
-            .collect_vec()
+            .collect()
     }
 }
 
@@ -85,10 +85,7 @@ impl RelayHandle {
     /// See [`Relay::sources`].
     #[must_use]
     pub fn sources(&self) -> Vec<SourceStatus> {
-        self.sources
-            .iter()
-            .map(|plan| plan.status.get())
-            .collect_vec()
+        self.sources.iter().map(|plan| plan.status.get()).collect()
     }
 }
 

@@ -1,12 +1,10 @@
 //! How a relay describes itself to operators: its host, its build, and its sources, handlers and destinations.
 
-use std::{env, fs, sync::LazyLock};
+use std::{collections::BTreeSet, env, fs, sync::LazyLock};
 
 use crate::{
-    collect::CollectVec as _,
     relay::{Setup, status::health::Operation, support::label},
     router::{Callee, Work},
-    sorted::VecSet,
     store::{Endpoint, EndpointRole},
 };
 
@@ -32,7 +30,7 @@ impl Setup {
     }
 
     pub(in crate::relay) fn endpoints(&self) -> Vec<Endpoint> {
-        let mut endpoints = VecSet::new();
+        let mut endpoints = BTreeSet::new();
         for served in &self.served {
             // A router names a forward `Message => Sink`.
             let name = served
@@ -61,6 +59,6 @@ impl Setup {
                 error: error.clone(),
             }));
         }
-        endpoints.into_iter().collect_vec()
+        endpoints.into_iter().collect()
     }
 }

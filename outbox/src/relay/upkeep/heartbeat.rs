@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use super::{clock::ClockWatch, description::HOST};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Mode, Run,
         builder::service_file::ServiceFile,
@@ -101,11 +100,7 @@ impl Heartbeat {
         let (routes, reports): (Vec<_>, Vec<_>) = active.unzip();
         let mut unavailable = run.setup.health_state.unavailable();
         unavailable.extend(run.setup.environment.leaves(&routes));
-        let ordered = run
-            .setup
-            .ordered()
-            .map(|ordered| ordered.queue)
-            .collect_vec();
+        let ordered: Vec<_> = run.setup.ordered().map(|ordered| ordered.queue).collect();
         let untyped = run.setup.served.iter().filter(|served| !served.is_typed);
         let untyped = untyped.map(|served| served.route.queue).collect();
         let service_file = run.setup.config.service_file.as_ref();

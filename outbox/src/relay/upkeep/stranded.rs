@@ -9,7 +9,6 @@ use uuid::Uuid;
 use super::unrouted::UnroutedWatch;
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Run,
         connection::{Connection, with_session},
@@ -18,7 +17,6 @@ use crate::{
     },
     router::forwards::kept,
     row::{lane::LANES, route::Queue},
-    sorted::SortShared as _,
     store::{Entry, Restored, Restorer, Signature, Wanted},
 };
 
@@ -83,13 +81,8 @@ pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
 }
 
 async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Error> {
-    let mut served = run
-        .setup
-        .served
-        .iter()
-        .map(|served| served.topic)
-        .collect_vec();
-    served.sort_shared();
+    let mut served: Vec<_> = run.setup.served.iter().map(|served| served.topic).collect();
+    served.sort();
     served.dedup();
     let dead = with_session!(
         connection,
@@ -111,8 +104,8 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
         .iter()
         .copied()
         .chain(setup.subscribed.published());
-    let mut queues = routes.map(|route| route.queue).collect_vec();
-    queues.sort_shared();
+    let mut queues: Vec<_> = routes.map(|route| route.queue).collect();
+    queues.sort();
     queues.dedup();
     queues.retain(|queue| setup.ordered.iter().all(|ordered| ordered.queue != *queue));
     if queues.is_empty() {
@@ -156,7 +149,7 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
 
 /// Takes rows out of their lanes, for a message type that has given up the order of an earlier version. Returns their number.
 async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error> {
-    let (holder, lanes) = (Uuid::now_v7(), Vec::from_iter(0..LANES));
+    let (holder, lanes) = (Uuid::now_v7(), (0..LANES).collect::<Vec<_>>());
     let entry = Entry {
         topic: Some(queue.to_string()),
         reason: Some("the newest version of the message is not ordered".to_owned()),

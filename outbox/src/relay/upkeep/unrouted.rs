@@ -2,18 +2,16 @@
 //!
 //! Every relay checks, because a chosen one could be an older release or in a crash loop. A check reads one row of each route.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Run, Setup,
         connection::{Connection, with_session},
     },
-    sorted::VecMap,
     store::Unrouted,
 };
 
@@ -27,7 +25,7 @@ pub(super) struct UnroutedWatch {
     interval: Duration,
     checked_at: Instant,
     /// When to warn about each topic and version that the last check found.
-    warnings: VecMap<(String, u32), Instant>,
+    warnings: BTreeMap<(String, u32), Instant>,
 }
 
 impl UnroutedWatch {
@@ -35,7 +33,7 @@ impl UnroutedWatch {
         Self {
             interval: INTERVAL.min(2 * run.setup.config.lease),
             checked_at: Instant::now(),
-            warnings: VecMap::new(),
+            warnings: BTreeMap::new(),
         }
     }
 
@@ -86,11 +84,11 @@ impl Setup {
         connection: &mut Connection,
         min_age: Duration,
     ) -> Result<Vec<Unrouted>, Error> {
-        let own = self
+        let own: Vec<_> = self
             .served
             .iter()
             .map(|served| (served.route, served.retry.is_ordered))
-            .collect_vec();
+            .collect();
         with_session!(connection, "looking for unrouted messages", |session| {
             session.unrouted_messages(&own, min_age)
         })

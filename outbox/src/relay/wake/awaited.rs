@@ -198,9 +198,9 @@ mod tests {
 
     #[test]
     fn frequent_publishes_neither_add_polls_nor_postpone_them() {
-        let unclaimed = Vec::from_iter((0..200).map(|at| (at, None)));
+        let unclaimed: Vec<_> = (0..200).map(|at| (at, None)).collect();
         let polls = polls(&unclaimed);
-        assert_eq!(polls[..50], Vec::from_iter((1..=50).map(|n| 4 * n)));
+        assert_eq!(polls[..50], (1..=50).map(|n| 4 * n).collect::<Vec<_>>());
         assert!(polls.len() <= 50 + SCHEDULE.len(), "{polls:?}");
     }
 }

@@ -1,10 +1,10 @@
 //! The signal that wakes one task, and the reasons that have accumulated for it.
 
-use std::{mem, sync::Mutex};
+use std::{collections::BTreeSet, mem, sync::Mutex};
 
 use tokio::sync::Notify;
 
-use crate::{relay::support::locked, sorted::VecSet};
+use crate::relay::support::locked;
 
 /// Wakes a task. `T` identifies a place for which rows can be announced.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(in crate::relay) struct Signal<T> {
 #[derive(Debug, Default)]
 pub(in crate::relay) struct Reasons<T> {
     /// The places for which publishers have announced due rows.
-    pub(in crate::relay) announced: VecSet<T>,
+    pub(in crate::relay) announced: BTreeSet<T>,
     /// There may be rows anywhere, so the task has to probe.
     pub(in crate::relay) look: bool,
     /// A publisher sent a notification, with or without an announcement.

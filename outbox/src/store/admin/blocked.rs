@@ -10,12 +10,10 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, lane_column},
     },
-    sorted::SortShared as _,
     store::{DbTime, DeadLetter, Dialect, Earlier, InLanes, Position, row::Columns as _},
 };
 
@@ -84,16 +82,16 @@ impl Admin {
         &self,
         letters: Vec<(DeadLetter, Option<KeyQueue>)>,
     ) -> Result<Vec<DeadLetter>, sqlx::Error> {
-        let queues = letters
+        let queues: Vec<_> = letters
             .iter()
             .filter_map(|(_, queue)| queue.clone())
-            .collect_vec();
+            .collect();
         let found = self.first_in_queues(&queues).await?;
         let letters = letters.into_iter().map(|(letter, queue)| DeadLetter {
             waiting_behind: queue.and_then(|queue| Some(found.get(&queue)?.waiting)),
             ..letter
         });
-        Ok(letters.collect_vec())
+        Ok(letters.collect())
     }
 
     /// Returns the first undelivered message that each key has in the other topics of the queue's order group, if it was due by `until`.
@@ -126,7 +124,7 @@ impl Executor<'_> {
         let mut found = BTreeMap::<_, FirstInQueue>::new();
         // A queue that is listed twice would be counted twice.
         let mut queues = Vec::from_iter(queues);
-        queues.sort_shared();
+        queues.sort();
         queues.dedup();
         for chunk in queues.chunks(KEYS) {
             let places = Json::from_iter(chunk.iter().map(|(queue, key)| {

@@ -8,10 +8,7 @@ use super::{
     Access, Admin,
     statement::{File, Statement, sql_file},
 };
-use crate::{
-    collect::CollectVec as _,
-    store::{DbTime, Dialect, Entry, Written, row::Columns as _},
-};
+use crate::store::{DbTime, Dialect, Entry, Written, row::Columns as _};
 
 const SQL: &File = sql_file!("cancel");
 
@@ -61,7 +58,10 @@ impl Admin {
             let mut locked = ids.to_vec();
             if tx.dialect != Dialect::Sqlite {
                 let rows = tx.rows(SQL.statement("lock").bind(ids)).await?;
-                locked = rows.iter().map(|row| row.id(0)).try_collect_vec()?;
+                locked = rows
+                    .iter()
+                    .map(|row| row.id(0))
+                    .collect::<Result<Vec<_>, _>>()?;
             }
             let delete = cancelling.statement("delete", &locked);
             let cancelled = tx.change(delete.waking()).await?;

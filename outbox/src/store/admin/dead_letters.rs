@@ -12,7 +12,6 @@ use super::{
     statement::{File, Statement, Value, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, Route},
@@ -82,7 +81,10 @@ impl Admin {
             return self.scan_reasons(filter, u64::from(limit)).await;
         }
         let rows = self.read(filter.of("reasons").bind(limit)).await?;
-        let reasons: Result<Vec<_>, _> = rows.iter().map(DeadReason::read).try_collect_vec();
+        let reasons: Result<Vec<_>, _> = rows
+            .iter()
+            .map(DeadReason::read)
+            .collect::<Result<Vec<_>, _>>();
         reasons.map(merge)
     }
 
@@ -196,7 +198,7 @@ impl Admin {
     pub(crate) async fn discarded(&self, page: &Page) -> Result<Vec<Discarded>, sqlx::Error> {
         let list = of_topic(SQL.statement("discarded"), page.filter.topic.as_deref());
         let rows = self.read(after(list, page.after).bind(page.limit)).await?;
-        rows.iter().map(Discarded::read).try_collect_vec()
+        rows.iter().map(Discarded::read).collect()
     }
 
     async fn change_one(
@@ -276,7 +278,7 @@ impl Admin {
                     last = cursors.last().copied();
                 }
             }
-            let ids = cursors.iter().map(|cursor| cursor.id).collect_vec();
+            let ids: Vec<_> = cursors.iter().map(|cursor| cursor.id).collect();
             let changed = action.apply(&mut tx, &ids, None).await?;
             tx.note_change(Some(entry), changed).await?;
             Ok(ChunkResult {
@@ -410,7 +412,7 @@ impl Cursor {
                 at: row.time(1)?,
             })
         });
-        cursors.try_collect_vec()
+        cursors.collect()
     }
 
     /// Reads the position of a row of the statement `list`.

@@ -10,10 +10,7 @@ use super::{
     one,
     statement::{File, Statement, sql_file},
 };
-use crate::{
-    collect::CollectVec as _,
-    store::{Dialect, Entry, retry::retry, row::Columns as _},
-};
+use crate::store::{Dialect, Entry, retry::retry, row::Columns as _};
 
 const SQL: &File = sql_file!("erase");
 
@@ -118,7 +115,7 @@ impl Admin {
         let filters = rows
             .iter()
             .map(|row| Ok::<_, sqlx::Error>((row.text(0)?, row.rows(1)?)));
-        let mut filters = filters.try_collect_vec()?;
+        let mut filters = filters.collect::<Result<Vec<_>, _>>()?;
         filters.retain(|(filter, _)| names(filter, key));
         Ok(filters)
     }

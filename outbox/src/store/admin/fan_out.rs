@@ -1,5 +1,7 @@
 //! Makes the subscribers' copies of messages that the caller has selected and locked.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
 
@@ -9,13 +11,11 @@ use super::{
     subscriptions::Subscribed,
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         fnv::hash_64,
         lane::LaneKey,
         route::{Route, Variant, lane_column},
     },
-    sorted::VecMap,
     store::{
         Announcement, DbTime, Dialect, OrderedFanOut,
         subscribers::{Fresh, FreshInOrder},
@@ -59,9 +59,9 @@ impl Executor<'_> {
         if messages.is_empty() {
             return Ok(Some(0));
         }
-        let ids = messages.iter().map(|(id, _)| *id).collect_vec();
+        let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
         let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
-        let keyed = keyed.map(|(id, _)| *id).collect_vec();
+        let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
         if !keyed.is_empty() {
             for name in ["free_dedup_keys", "end_replacing"] {
                 self.change(SQL.statement(name).bind(&*keyed)).await?;
@@ -108,7 +108,7 @@ impl Executor<'_> {
         fan_out: &OrderedFanOut,
         rows: Vec<FreshInOrder>,
     ) -> Result<u64, sqlx::Error> {
-        let (mut fresh, mut blocked) = (Vec::new(), VecMap::<LaneKey, Vec<Uuid>>::new());
+        let (mut fresh, mut blocked) = (Vec::new(), BTreeMap::<LaneKey, Vec<Uuid>>::new());
         for (message, key) in rows {
             let key = LaneKey::of(key.as_deref());
             match fan_out.blocked.contains(&key) {
@@ -160,10 +160,12 @@ impl Executor<'_> {
             let subscribers = rows.iter().map(|row| row.subscriber.to_owned());
             return copy
                 .bind(Value::Ids(
-                    rows.iter().map(|row| row.original).collect_vec(),
+                    rows.iter().map(|row| row.original).collect::<Vec<_>>(),
                 ))
-                .bind(Value::Ids(rows.iter().map(|row| row.id).collect_vec()))
-                .bind(Value::Texts(subscribers.collect_vec()));
+                .bind(Value::Ids(
+                    rows.iter().map(|row| row.id).collect::<Vec<_>>(),
+                ))
+                .bind(Value::Texts(subscribers.collect::<Vec<_>>()));
         }
         let text = |id: Uuid| match self.dialect {
             Dialect::Mysql => id.simple().to_string(),

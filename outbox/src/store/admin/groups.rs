@@ -3,7 +3,7 @@
 //! Keys are not indexed. The search reads the places in which a key's rows can be: its lane, its own queue, and the rows that have no
 //! lane yet. Rows move between these places, and from the published messages to the subscribers, so one statement reads them all.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
@@ -15,12 +15,10 @@ use super::{
     topics,
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, UNNAMED, lane_column},
     },
-    sorted::VecMap,
     store::{DbTime, Dialect, Session, row::Columns},
 };
 
@@ -99,10 +97,8 @@ impl Executor<'_> {
                 .await?
             {
                 let topic = row.text(0)?;
-                let subscribers = all
-                    .iter()
-                    .filter(|listed| listed.topic == topic)
-                    .collect_vec();
+                let subscribers: Vec<_> =
+                    all.iter().filter(|listed| listed.topic == topic).collect();
                 let is_only_handler = name.is_empty() && subscribers.is_empty();
                 if is_only_handler || subscribers.iter().any(|listed| listed.name == name) {
                     let own = if name.is_empty() { UNNAMED } else { name };
@@ -126,7 +122,7 @@ impl Executor<'_> {
     ) -> Result<Vec<Earlier>, sqlx::Error> {
         // MySQL cannot hash a list of keys. It searches a text for each row, which has only the keys that can be in that place.
         let is_mysql = self.dialect == Dialect::Mysql;
-        let mut places = VecMap::<(i16, i64), String>::new();
+        let mut places = BTreeMap::<(i16, i64), String>::new();
         for key in keys {
             let hash = LaneKey::of(Some(key));
             let lane = lane_column(Some(hash.lane()));
@@ -155,7 +151,7 @@ impl Executor<'_> {
         let rows = self
             .rows(earlier.bind(&*listed.to_string()).bind(until))
             .await?;
-        rows.iter().map(Earlier::read).try_collect_vec()
+        rows.iter().map(Earlier::read).collect()
     }
 
     /// On MySQL, lists `[version, sealed]` from the lowest to the highest that has rows in any of these places. A row keeps both when

@@ -97,7 +97,10 @@ impl Admin {
             Dialect::Mysql => ["dedup".to_owned(), "route".to_owned()],
             _ => ["dedup_keys", "waiting"].map(|it| format!("{}_{it}", table.name())),
         };
-        let missing = Vec::from_iter(needed.into_iter().filter(|it| !parts.contains(it)));
+        let missing: Vec<_> = needed
+            .into_iter()
+            .filter(|it| !parts.contains(it))
+            .collect();
         // A role that cannot see the primary key cannot see any index.
         if missing.is_empty() || parts.is_empty() {
             return Ok(None);
@@ -149,10 +152,10 @@ fn repair(table: &Table, dialect: Dialect, parts: &[String]) -> Vec<String> {
                     .any(|name| lacks(name) && key.contains(&format!("KEY `{name}` ")))
             };
             let alter = table.render_in_backticks("ALTER TABLE `outbox`");
-            return Vec::from_iter(
-                keys.filter(is_lacking)
-                    .map(|key| format!("{alter} ADD {key}, LOCK = NONE;")),
-            );
+            return keys
+                .filter(is_lacking)
+                .map(|key| format!("{alter} ADD {key}, LOCK = NONE;"))
+                .collect();
         }
         Dialect::Postgres => postgres_install(table),
         Dialect::Sqlite => table.render(SQLITE_INSTALL, "main"),
@@ -210,13 +213,12 @@ fn statements(script: &str) -> Vec<String> {
 }
 
 fn on_one_line(statement: &str) -> String {
-    Vec::from_iter(
-        statement
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty()),
-    )
-    .join(" ")
+    statement
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The installation for this table, whose functions use its own lock and channel for notifications.

@@ -1,14 +1,11 @@
 //! Adds any number of subscribers, with a fixed number of statements.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Value as Json, json};
 
 use super::{Executor, settings::UNNAMED_HANDLERS, subscriptions::SQL};
-use crate::{
-    collect::CollectVec as _,
-    row::route::Queue,
-    sorted::{VecMap, VecSet},
-    store::DbTime,
-};
+use crate::{row::route::Queue, store::DbTime};
 
 /// A handler's subscription to a topic.
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +20,7 @@ pub(crate) struct Subscription<'a> {
 /// The subscribers of one topic.
 #[derive(Default)]
 struct Members {
-    names: VecSet<String>,
+    names: BTreeSet<String>,
     newest: DbTime,
 }
 
@@ -41,7 +38,7 @@ impl Executor<'_> {
         &mut self,
         wanted: &[Subscription<'_>],
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
-        let (mut topics, mut changing) = (self.members(wanted).await?, VecSet::new());
+        let (mut topics, mut changing) = (self.members(wanted).await?, BTreeSet::new());
         for &Subscription { topic, name, .. } in wanted {
             if topics.entry(topic.to_owned()).or_default().lacks(name) {
                 changing.insert(topic);
@@ -57,7 +54,7 @@ impl Executor<'_> {
         let assumes_unnamed = self.setting(UNNAMED_HANDLERS).await?.is_some();
         // The rows are inserted in the order of their index. On MySQL, a fan-out that waits for one of them would not go back for an
         // earlier one.
-        let mut new = VecMap::new();
+        let mut new = BTreeMap::new();
         for &Subscription {
             topic,
             name,
@@ -86,19 +83,19 @@ impl Executor<'_> {
             .map(|(queue, newest)| json!([queue.topic, queue.subscriber, newest.micros()]));
         let rows = Json::from_iter(rows).to_string();
         self.change(SQL.statement("subscribe").bind(&*rows)).await?;
-        Ok(new.into_keys().collect_vec())
+        Ok(new.into_keys().collect())
     }
 
     /// Reads the subscribers of at least these topics.
     async fn members(
         &mut self,
         wanted: &[Subscription<'_>],
-    ) -> Result<VecMap<String, Members>, sqlx::Error> {
+    ) -> Result<BTreeMap<String, Members>, sqlx::Error> {
         let listed = match wanted {
             [only] => self.subscribers_of(only.topic).await?,
             _ => self.all_subscribers().await?,
         };
-        let mut topics = VecMap::<_, Members>::new();
+        let mut topics = BTreeMap::<_, Members>::new();
         for subscriber in listed {
             let members = topics.entry(subscriber.topic).or_default();
             members.names.insert(subscriber.name);

@@ -10,7 +10,6 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
     store::{Dialect, fault::is_closed, row::Columns},
 };
@@ -39,7 +38,7 @@ impl Admin {
             .await?
             .iter()
             .map(JournalEntry::read)
-            .try_collect_vec()
+            .collect()
     }
 }
 

@@ -8,7 +8,6 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, lane_column},
@@ -99,7 +98,7 @@ async fn of_lanes(
     let routes = db.routes(Some(queue)).await?;
     let in_lanes = routes.iter().filter(|route| route.lane.is_some());
     let statements = in_lanes.map(|route| statement.clone().bind_route(route));
-    Ok(statements.collect_vec())
+    Ok(statements.collect())
 }
 
 impl Executor<'_> {

@@ -10,9 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::{
-    collect::CollectVec as _, row::postponed::POSTPONED, sorted::inserted, store::row::Columns,
-};
+use crate::{row::postponed::POSTPONED, store::row::Columns};
 
 /// A dead letter: a message that is not retried any further unless you redrive it.
 #[derive(Debug, Clone)]
@@ -147,7 +145,7 @@ impl Failure {
                 is_postponement: postponed.is_some(),
             },
         );
-        failures.collect_vec()
+        failures.collect()
     }
 }
 
@@ -179,7 +177,7 @@ impl fmt::Debug for Inspected {
 pub(super) fn read_headers(json: Option<&str>) -> (BTreeMap<String, String>, Vec<String>) {
     let json = json.unwrap_or("{}");
     let Ok(values) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json) else {
-        let whole = inserted([(String::new(), json.to_owned())]);
+        let whole = [(String::new(), json.to_owned())].into();
         return (whole, vec![String::new()]);
     };
     let (mut headers, mut non_strings) = (BTreeMap::new(), Vec::new());

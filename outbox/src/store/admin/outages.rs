@@ -7,7 +7,6 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
     store::{DbTime, row::Columns},
 };
@@ -70,7 +69,7 @@ impl Admin {
 impl Executor<'_> {
     pub(super) async fn outages(self) -> Result<Vec<Unavailable>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
-        rows.iter().map(Unavailable::read).try_collect_vec()
+        rows.iter().map(Unavailable::read).collect()
     }
 
     /// Keeps all relays from calling the handlers of a queue for `left`. Never shortens an existing wait.

@@ -8,7 +8,6 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{lane::LANES, route::Queue},
     store::{DbTime, row::Columns as _},
 };
@@ -75,6 +74,6 @@ impl Executor<'_> {
                 needs_listing: row.flag(5)?,
             })
         });
-        read.try_collect_vec()
+        read.collect()
     }
 }

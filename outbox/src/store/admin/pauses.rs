@@ -7,7 +7,6 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
     store::{Dialect, Entry, Written, fault::is_duplicate, row::Columns, wake::Signals},
 };
@@ -70,7 +69,7 @@ impl Admin {
 impl Executor<'_> {
     pub(super) async fn pauses(self) -> Result<Vec<Paused>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
-        rows.iter().map(Paused::read).try_collect_vec()
+        rows.iter().map(Paused::read).collect()
     }
 
     /// Returns the number of pauses that were ended.

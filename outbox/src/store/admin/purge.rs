@@ -9,7 +9,6 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Route,
     store::{
         DbTime, Dialect, Entry, Session,
@@ -49,7 +48,7 @@ impl dyn Session + '_ {
         let routes = async {
             if db.dialect != Dialect::Mysql {
                 let rows = db.rows(SQL.statement(name)).await?;
-                return rows.iter().map(|row| row.route(0)).try_collect_vec();
+                return rows.iter().map(|row| row.route(0)).collect();
             }
             let mut routes = Vec::new();
             for route in db.routes(None).await? {
@@ -116,7 +115,10 @@ impl dyn Session + '_ {
         // Usually there are none, and a read takes no lock.
         let db = self.executor(Access::Read).await?;
         let ended = db.only(SQL.statement("forget_next").bind(limit)).await?;
-        let ids = ended.iter().map(|row| row.id(0)).try_collect_vec()?;
+        let ids = ended
+            .iter()
+            .map(|row| row.id(0))
+            .collect::<Result<Vec<_>, _>>()?;
         if ids.is_empty() {
             return Ok(0);
         }
@@ -184,7 +186,10 @@ async fn delete(
         return Ok(changed);
     };
     let rows = tx.rows(target.bind(next).bind(limit)).await?;
-    let ids = rows.iter().map(|row| row.id(0)).try_collect_vec()?;
+    let ids = rows
+        .iter()
+        .map(|row| row.id(0))
+        .collect::<Result<Vec<_>, _>>()?;
     if !ids.is_empty() {
         for name in remember.into_iter().chain([purge]) {
             let statement = SQL.statement(name).bind(&*ids).bind(target.until);

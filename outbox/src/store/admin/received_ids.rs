@@ -4,7 +4,10 @@
 //! derived id, and the first row counts them in `reuses`. Roles have no UPDATE privilege here, so a row is changed by replacing it.
 //! Callers hold the lock on the source.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use serde::Serialize;
 
@@ -14,10 +17,8 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{digest::digest, fnv::hash_64, route::UNROUTED},
     seal::{self, Sealer},
-    sorted::{SortShared as _, VecMap, VecSet},
     store::{DbTime, retry::retry, row::Columns as _},
 };
 
@@ -233,7 +234,7 @@ impl Executor<'_> {
         rows: &[&ReceivedRow],
         seal: Option<&Sealer>,
     ) -> Result<Vec<Novelty>, sqlx::Error> {
-        let ids = VecSet::from_iter(
+        let ids = BTreeSet::from_iter(
             rows.iter()
                 .flat_map(|row| [&row.source_id, &row.earlier_id, &row.event_id])
                 .filter_map(Option::as_deref),
@@ -272,7 +273,7 @@ impl Executor<'_> {
                 _ => Novelty::New,
             });
         }
-        let all = by_id.into_values().flatten().collect_vec();
+        let all: Vec<_> = by_id.into_values().flatten().collect();
         self.write_ids(source, all).await?;
         Ok(novelties)
     }
@@ -286,7 +287,11 @@ impl Executor<'_> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let listed = Value::Texts(ids.iter().map(|id| id.as_ref().to_owned()).collect_vec());
+        let listed = Value::Texts(
+            ids.iter()
+                .map(|id| id.as_ref().to_owned())
+                .collect::<Vec<_>>(),
+        );
         let rows = self
             .rows(SQL.statement("known").bind(source).bind(listed))
             .await?;
@@ -305,18 +310,18 @@ impl Executor<'_> {
             };
             Ok((at, known))
         });
-        known.try_collect_vec()
+        known.collect()
     }
 
     async fn write_ids(&mut self, source: &str, mut rows: Vec<Known>) -> Result<(), sqlx::Error> {
         rows.retain(|row| row.change.is_some());
         // Inserting in the order of the index touches fewer of its pages.
-        rows.sort_shared_by(|a, b| a.id.cmp(&b.id));
-        let replaced = rows
+        rows.sort_by(|a, b| a.id.cmp(&b.id));
+        let replaced: Vec<_> = rows
             .iter()
             .filter(|row| row.change == Some(Change::Replace))
             .map(|row| row.id.clone())
-            .collect_vec();
+            .collect();
         if !replaced.is_empty() {
             self.change(
                 SQL.statement("delete")
@@ -355,7 +360,7 @@ impl Admin {
                         .bind(ERASE_CHUNK),
                 )
                 .await?;
-            let mut by_source: VecMap<_, Vec<_>> = VecMap::new();
+            let mut by_source: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for row in &rows {
                 by_source
                     .entry(row.text(0)?)

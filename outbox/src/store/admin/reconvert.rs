@@ -17,11 +17,9 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     decode::{UNREADABLE, is_record},
     row::route::{Route, UNROUTED},
     seal::Sealer,
-    sorted::SortShared as _,
     store::{
         Session,
         retry::retry,
@@ -98,9 +96,9 @@ fn in_order(rows: &[Row]) -> Result<Vec<Uuid>, sqlx::Error> {
     let places = rows
         .iter()
         .map(|row| Ok::<_, sqlx::Error>((row.time(0)?, row.maybe_id(1)?, row.id(2)?)));
-    let mut places = places.try_collect_vec()?;
-    places.sort_shared();
-    Ok(places.into_iter().map(|(.., id)| id).collect_vec())
+    let mut places = places.collect::<Result<Vec<_>, _>>()?;
+    places.sort();
+    Ok(places.into_iter().map(|(.., id)| id).collect())
 }
 
 impl Executor<'_> {

@@ -1,7 +1,7 @@
 //! The register of relays: which relays are alive, which routes they serve, and which of their handlers are unavailable.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     time::{Duration, SystemTime},
 };
 
@@ -15,9 +15,7 @@ use super::{
     statement::{File, Statement, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::{Queue, Route, Variant},
-    sorted::VecSet,
     store::{DbTime, Unavailable, migrate::LATEST, row::Columns},
 };
 
@@ -177,7 +175,7 @@ impl Executor<'_> {
 
     pub(in crate::store) async fn live_relays(self) -> Result<Vec<LiveRelay>, sqlx::Error> {
         let rows = self.only(SQL.statement("relays").bind(ALIVE)).await?;
-        rows.iter().map(LiveRelay::read).try_collect_vec()
+        rows.iter().map(LiveRelay::read).collect()
     }
 
     /// Records that this relay has stopped.
@@ -192,13 +190,13 @@ impl Admin {
     /// Lists the relays that were seen within `alive`, in the order in which they started.
     pub(crate) async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error> {
         let rows = self.read(SQL.statement("relays").bind(alive)).await?;
-        rows.iter().map(LiveRelay::read).try_collect_vec()
+        rows.iter().map(LiveRelay::read).collect()
     }
 
     /// Lists the live relays with their service files, sorted by id.
     pub(crate) async fn running_builds(&self) -> Result<Vec<RunningBuild>, sqlx::Error> {
         let rows = self.read(SQL.statement("builds").bind(ALIVE)).await?;
-        rows.iter().map(RunningBuild::read).try_collect_vec()
+        rows.iter().map(RunningBuild::read).collect()
     }
 }
 
@@ -279,21 +277,21 @@ impl LiveRelay {
         let routes = claims
             .iter()
             .map(|route| (route.queue.to_string(), route.variant.number()));
-        let mut routes = routes.collect_vec();
+        let mut routes: Vec<_> = routes.collect();
         routes.dedup();
         Ok(Self {
             id: row.id(0)?,
             routes,
             started_at: row.time(2)?.into(),
             seen: row.maybe_age(3)?.unwrap_or_default(),
-            unavailable: outages.iter().filter_map(outage_of).collect_vec(),
+            unavailable: outages.iter().filter_map(outage_of).collect(),
             name: row.maybe_text(4)?,
             host: row.maybe_text(6)?,
             build: row.maybe_text(7)?,
             endpoints: serde_json::from_str(&row.text(8)?).unwrap_or_default(),
             activity,
             reports,
-            ordered: ordered.filter_map(queue_of).collect_vec(),
+            ordered: ordered.filter_map(queue_of).collect(),
             claims,
         })
     }
@@ -348,7 +346,7 @@ impl RunningBuild {
             id: row.id(0)?,
             name: row.maybe_text(1)?,
             service_file: row.maybe_text(2)?,
-            routes: VecSet::from_iter(routes).into_iter().collect_vec(),
+            routes: BTreeSet::from_iter(routes).into_iter().collect(),
         })
     }
 }

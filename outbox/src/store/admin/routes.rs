@@ -8,7 +8,6 @@ use super::{
     statement::{File, Sql, Value, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         lane::LaneKey,
         route::{Queue, Route, Variant, lane_column},
@@ -62,7 +61,9 @@ impl Admin {
             };
             let values = vec![lane_column(lane).into(), rows.into()];
             let rows = db.over_routes(SQL, "list", Some(topic), values).await?;
-            rows.iter().map(|row| row.route(0)).try_collect_vec()
+            rows.iter()
+                .map(|row| row.route(0))
+                .collect::<Result<Vec<_>, _>>()
         }
         .await;
         db.end(routes).await
@@ -124,11 +125,7 @@ impl Executor<'_> {
             route.queue.borrowed() == queue
                 && (route.lane, route.blocked_key) == (lane, blocked_key)
         });
-        Ok(routes
-            .await?
-            .iter()
-            .map(|route| route.variant)
-            .collect_vec())
+        Ok(routes.await?.iter().map(|route| route.variant).collect())
     }
 
     /// On MySQL, lists the routes after `start`, and stops at the first one that is not wanted.

@@ -3,7 +3,7 @@
 //! A row keeps its id when it is claimed, retried, blocked or dead-lettered, so a scan of the primary key sees the row once even while
 //! relays are running. Erased dead letters are left out, because they have no payload and can't be redriven.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use uuid::Uuid;
 
@@ -12,9 +12,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Route,
-    sorted::VecMap,
     store::{
         DbTime,
         row::{Columns, Row},
@@ -92,11 +90,11 @@ impl IdRange {
 impl Admin {
     /// Counts the undelivered rows, sorted by topic, subscriber and version.
     pub(crate) async fn stored_versions(&self) -> Result<Vec<StoredVersion>, sqlx::Error> {
-        let mut groups = VecMap::<_, (u64, Vec<Uuid>)>::new();
+        let mut groups = BTreeMap::<_, (u64, Vec<Uuid>)>::new();
         let mut remaining = self.all_ids().await?;
         while let Some(IdRange { first, last }) = self.take_window(&mut remaining).await? {
             let versions = SQL.statement("versions").bind(first).bind(last);
-            let mut counts = VecMap::new();
+            let mut counts = BTreeMap::new();
             for row in self.read(versions.bind(SAMPLE_IDS as u64)).await? {
                 let key = (row.queue(0)?, row.count(2)?);
                 counts.insert(key.clone(), row.rows(3)?);
@@ -118,7 +116,7 @@ impl Admin {
                 count,
                 ids,
             });
-        Ok(stored.collect_vec())
+        Ok(stored.collect())
     }
 
     pub(crate) async fn scan_payloads(&self) -> Result<PayloadScan<'_>, sqlx::Error> {
@@ -194,7 +192,7 @@ impl PayloadScan<'_> {
                 route: row.route(3)?,
             })
         });
-        rows.try_collect_vec().map(Some)
+        rows.collect::<Result<Vec<_>, _>>().map(Some)
     }
 
     /// Takes the rows of one chunk from `sizes`. Returns the last id and the number of rows.

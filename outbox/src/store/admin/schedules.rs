@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     Error,
-    sorted::SortShared as _,
     store::{DbTime, Envelope, Session, insert, retry::retry, row::Columns as _},
 };
 
@@ -132,7 +131,7 @@ async fn last_ticks(tx: &mut Executor<'_>, own: &[&ScheduleId]) -> Result<LastTi
     let mut new = own.to_vec();
     new.retain(|schedule| ticks.of(schedule).is_none());
     // Sorted, so that relays that start together insert the rows in the same order and cannot deadlock.
-    new.sort_shared_by(|one, other| one.pattern_hash.cmp(&other.pattern_hash));
+    new.sort_by(|one, other| one.pattern_hash.cmp(&other.pattern_hash));
     for schedule in new {
         tx.change(schedule.statement("start").bind(ticks.now))
             .await?;

@@ -13,15 +13,11 @@ use super::{
     Access, Admin, Executor, one, received_ids,
     statement::{File, Statement, Value, sql_file},
 };
-use crate::{
-    collect::CollectVec as _,
-    sorted::SortShared as _,
-    store::{
-        DbTime, Dialect, Session,
-        fault::lacks_privilege,
-        retry::retry,
-        row::{Columns as _, Row},
-    },
+use crate::store::{
+    DbTime, Dialect, Session,
+    fault::lacks_privilege,
+    retry::retry,
+    row::{Columns as _, Row},
 };
 
 pub(super) const SQL: &File = sql_file!("sources");
@@ -130,7 +126,7 @@ impl Admin {
             };
             Ok((row.text(0)?, stats))
         });
-        sources.try_collect_vec()
+        sources.collect()
     }
 }
 
@@ -269,8 +265,8 @@ impl dyn Session + '_ {
         let listed = rows
             .iter()
             .map(|row| Ok::<_, sqlx::Error>((row.time(0)?, row.id(1)?)));
-        let mut listed = listed.try_collect_vec()?;
-        listed.sort_shared();
+        let mut listed = listed.collect::<Result<Vec<_>, _>>()?;
+        listed.sort();
         Ok(listed)
     }
 
@@ -310,7 +306,7 @@ async fn count(
     if db.dialect != Dialect::Mysql {
         let topics = topics.iter().map(|(topic, _)| (*topic).to_owned());
         return db
-            .rows(count.bind(Value::Texts(topics.collect_vec())))
+            .rows(count.bind(Value::Texts(topics.collect::<Vec<_>>())))
             .await;
     }
     // MySQL's index also holds delivered rows, and separates the phases only within a route.

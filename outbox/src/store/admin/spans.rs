@@ -9,7 +9,6 @@ use super::{
     statement::{File, Statement, Value},
 };
 use crate::{
-    collect::CollectVec as _,
     row::{
         route::{Queue, Route},
         topic::MAX_TOPIC,
@@ -66,7 +65,7 @@ impl Executor<'_> {
         topic: &str,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let spans = self.spans(Some(topic)).await?;
-        Ok(spans.iter().flat_map(Span::routes).cloned().collect_vec())
+        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
     }
 
     /// The routes of exactly this queue.
@@ -121,7 +120,10 @@ impl Executor<'_> {
                 let list = SQL.statement("list_in_span").bind_route(&after);
                 let rows = self.rows(list.bind_route(&before)).await?;
                 ahead = SPAN_ROWS.min(ROUTE_ROWS * (rows.len() as u64 + 1));
-                let routes = rows.iter().map(|row| row.route(0)).try_collect_vec()?;
+                let routes = rows
+                    .iter()
+                    .map(|row| row.route(0))
+                    .collect::<Result<Vec<_>, _>>()?;
                 spans.push(Span::Between {
                     after,
                     before,

@@ -12,9 +12,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Route,
-    sorted::VecMap,
     store::{
         DbTime, Dialect, LiveRelay, Paused, Recorded, Unavailable,
         row::{Columns, Row},
@@ -29,7 +27,7 @@ pub(crate) struct OutboxStatus {
     pub(crate) relays: Vec<LiveRelay>,
     pub(crate) paused: Vec<Paused>,
     pub(crate) outages: Vec<Unavailable>,
-    pub(crate) topics: VecMap<String, Recorded>,
+    pub(crate) topics: BTreeMap<String, Recorded>,
     pub(crate) environment: Option<String>,
 }
 
@@ -123,7 +121,7 @@ impl Executor<'_> {
                 .and_modify(|sum: &mut RouteCount| sum.add(&count))
                 .or_insert(count);
         }
-        Ok(counts.into_values().collect_vec())
+        Ok(counts.into_values().collect())
     }
 }
 
@@ -145,7 +143,7 @@ async fn by_route(
     let rows = db.over_routes(SQL, names[0], topic, values).await?;
     rows.into_iter()
         .map(|row| Ok((row.route(0)?, row, 7)))
-        .try_collect_vec()
+        .collect::<Result<Vec<_>, _>>()
 }
 
 /// Summarizes the rows of one route that will be retried: either those that have failed, or those that their handler has postponed.

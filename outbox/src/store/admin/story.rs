@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     Failure, MessageState,
-    collect::CollectVec as _,
     row::route::{Queue, Route},
     seal,
     store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, KeyQueue, Target, row::Columns},
@@ -44,13 +43,13 @@ impl Admin {
         ids.iter()
             .filter_map(|id| rows.get(id))
             .map(MessageRow::read)
-            .try_collect_vec()
+            .collect()
     }
 
     /// Reads the subscribers' copies of a published message, in no particular order.
     pub(crate) async fn copies(&self, message_id: Uuid) -> Result<Vec<MessageRow>, sqlx::Error> {
         let rows = self.read(SQL.statement("copies").bind(message_id)).await?;
-        rows.iter().map(MessageRow::read).try_collect_vec()
+        rows.iter().map(MessageRow::read).collect()
     }
 
     /// Reads the record of a discarded message. If it was a subscriber's copy, also returns the id of the published message.
@@ -71,7 +70,7 @@ impl Admin {
     ) -> Result<Vec<Discarded>, sqlx::Error> {
         let statement = SQL.statement("discarded_copies").bind(message_id);
         let rows = self.read(statement).await?;
-        rows.iter().map(Discarded::read).try_collect_vec()
+        rows.iter().map(Discarded::read).collect()
     }
 
     /// Reads the headers of a message. They are empty if the row does not exist.

@@ -10,9 +10,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
-    sorted::SortShared as _,
     store::{DbTime, Entry, row::Columns},
 };
 
@@ -44,7 +42,7 @@ impl Subscribed {
                 since: row.time(2)?,
             })
         });
-        listed.try_collect_vec()
+        listed.collect()
     }
 }
 
@@ -123,7 +121,7 @@ impl Admin {
         }
         let describe = SQL.statement("candidates").bind(ids).bind(to.subscriber);
         let rows = self.read(describe).await?;
-        rows.iter().map(Candidate::read).try_collect_vec()
+        rows.iter().map(Candidate::read).collect()
     }
 
     /// Renews the lanes of a subscriber that an operator's call holds, and returns the number of those that had not expired.
@@ -222,7 +220,7 @@ impl Executor<'_> {
             gone.append(&mut left);
         }
         // A fan-out locks the rows in this order too.
-        gone.sort_shared_by(|one, other| one.name.cmp(&other.name));
+        gone.sort_by(|one, other| one.name.cmp(&other.name));
         for listed in &gone {
             let queue = listed.queue();
             self.change(SQL.statement("unsubscribe").bind_queue(&queue))

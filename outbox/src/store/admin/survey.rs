@@ -6,7 +6,6 @@ use super::{
     statement::{File, Sql, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::{Queue, Route},
     store::{
         Session, Table,
@@ -23,7 +22,7 @@ impl dyn Session + '_ {
     pub(crate) async fn schemas_with(&mut self, table: &str) -> Result<Vec<String>, sqlx::Error> {
         let db = self.executor(Access::Read).await?;
         let rows = db.only(SQL.statement("schemas").bind(table)).await?;
-        rows.iter().map(|row| row.text(0)).try_collect_vec()
+        rows.iter().map(|row| row.text(0)).collect()
     }
 
     /// Returns the positions of the tables in which a relay may find something to claim, ignoring pauses. `tables` must not be empty.
@@ -51,9 +50,7 @@ impl dyn Session + '_ {
             text.parse()
                 .map_err(|error| sqlx::Error::Decode(Box::new(error)))
         };
-        rows.iter()
-            .map(|row| position(row.text(0)?))
-            .try_collect_vec()
+        rows.iter().map(|row| position(row.text(0)?)).collect()
     }
 }
 

@@ -1,16 +1,14 @@
 //! What relays have recorded about topics: which are ordered and in which group, and which have had an unnamed handler.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value as Json, json};
 
 use super::{
     Access, Admin, Executor,
     statement::{File, sql_file},
 };
-use crate::{
-    collect::CollectVec as _,
-    sorted::VecMap,
-    store::{Entry, row::Columns as _},
-};
+use crate::store::{Entry, row::Columns as _};
 
 pub(super) const SQL: &File = sql_file!("topics");
 
@@ -35,7 +33,7 @@ pub(crate) struct Recorded {
 
 impl ServedTopic<'_> {
     /// Whether the topic's row lacks any of these facts.
-    pub(crate) fn is_missing_from(&self, recorded: &VecMap<String, Recorded>) -> bool {
+    pub(crate) fn is_missing_from(&self, recorded: &BTreeMap<String, Recorded>) -> bool {
         let row = recorded.get(self.topic).cloned().unwrap_or_default();
         (self.is_ordered && !row.is_ordered)
             || (self.has_unnamed_handler && !row.has_unnamed_handler)
@@ -44,7 +42,7 @@ impl ServedTopic<'_> {
 }
 
 impl Admin {
-    pub(crate) async fn topics(&self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
+    pub(crate) async fn topics(&self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         self.executor(Access::Read).await?.topics().await
     }
 
@@ -52,7 +50,7 @@ impl Admin {
     pub(crate) async fn ordered_topics(&self) -> Result<Vec<String>, sqlx::Error> {
         let mut topics = self.topics().await?;
         topics.retain(|_, row| row.is_ordered);
-        Ok(topics.into_keys().collect_vec())
+        Ok(topics.into_keys().collect())
     }
 
     /// Records that a topic is no longer ordered.
@@ -100,7 +98,7 @@ impl Executor<'_> {
     }
 
     /// Reads the rows of all topics.
-    pub(in crate::store) async fn topics(self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
+    pub(in crate::store) async fn topics(self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
         let topics = rows.iter().map(|row| {
             let recorded = Recorded {
@@ -116,7 +114,7 @@ impl Executor<'_> {
 
     /// Locks the rows of these sorted topics until the transaction ends, and creates those that are missing.
     pub(super) async fn lock_topics(&mut self, topics: &[&str]) -> Result<(), sqlx::Error> {
-        let unchanged = topics
+        let unchanged: Vec<_> = topics
             .iter()
             .map(|&topic| ServedTopic {
                 topic,
@@ -124,7 +122,7 @@ impl Executor<'_> {
                 has_unnamed_handler: false,
                 group: None,
             })
-            .collect_vec();
+            .collect();
         self.part().record_topics(&unchanged).await
     }
 }

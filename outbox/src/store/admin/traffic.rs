@@ -1,6 +1,6 @@
 //! The traffic history: one row for each minute and queue, to which all relays add their counts.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::json;
 
@@ -9,9 +9,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
-    sorted::VecMap,
     store::{
         DbTime, Dialect, Session,
         retry::retry,
@@ -41,7 +39,7 @@ pub(crate) struct Figures {
     pub(crate) is_capped: bool,
 }
 
-pub(crate) type FiguresByQueue = VecMap<Queue<String>, Figures>;
+pub(crate) type FiguresByQueue = BTreeMap<Queue<String>, Figures>;
 
 #[derive(Debug)]
 pub(crate) struct TrafficRow {
@@ -190,7 +188,7 @@ impl Admin {
             .await?
             .iter()
             .map(TrafficRow::read)
-            .try_collect_vec()
+            .collect()
     }
 }
 

@@ -1,15 +1,15 @@
 //! Dead-letters rows whose topic is not valid. Only plain SQL can write such rows, and no relay would ever claim them.
 
+use std::collections::BTreeMap;
+
 use uuid::Uuid;
 
 use super::{Access, Executor, dead_letters::SQL};
 use crate::{
-    collect::CollectVec as _,
     row::{
         route::Queue,
         topic::{self, MAX_TOPIC, Malformed},
     },
-    sorted::VecMap,
     store::{Dialect, Session, retry::retry, row::Columns as _, sql::fill},
 };
 
@@ -48,13 +48,13 @@ impl dyn Session + '_ {
 async fn find(db: &mut Executor<'_>, served: &[&str]) -> Result<Vec<Uuid>, sqlx::Error> {
     if db.dialect != Dialect::Mysql {
         let rows = db.rows(SQL.statement("undeliverable").bind(CHUNK)).await?;
-        return rows.iter().map(|row| row.id(0)).try_collect_vec();
+        return rows.iter().map(|row| row.id(0)).collect();
     }
     // MySQL's index also holds settled rows, and orders rows by state only within a route.
     let mut ids = Vec::new();
     // A valid topic has no character that would need escaping.
     let valid = served.iter().copied().filter(|it| topic::check(it).is_ok());
-    let valid = valid.take(SKIPPED).collect_vec().join("', '");
+    let valid = valid.take(SKIPPED).collect::<Vec<_>>().join("', '");
     let mut next = SQL.statement("first_topic").render(&db.outbox, db.dialect);
     while let Some(row) = db.run(next).await?.0.pop() {
         let topic = row.text(0)?;
@@ -84,7 +84,7 @@ async fn dead_letter(
     tx: &mut Executor<'_>,
     ids: &[Uuid],
 ) -> Result<Vec<(Uuid, String)>, sqlx::Error> {
-    let mut by_error: VecMap<String, Vec<Uuid>> = VecMap::new();
+    let mut by_error: BTreeMap<String, Vec<Uuid>> = BTreeMap::new();
     let lock = SQL.statement("lock_undeliverable").bind(ids);
     for row in tx.rows(lock).await? {
         if let Some(error) = error_of(&row.text(1)?) {

@@ -1,12 +1,10 @@
 //! Finds due messages that no running relay serves, for a relay's log, the doctor and the test kit.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use super::{Access, Executor, pauses::pause_of, stats::RouteCount};
 use crate::{
-    collect::CollectVec as _,
     row::route::{Route, UNROUTED},
-    sorted::VecMap,
     store::Session,
 };
 
@@ -103,7 +101,7 @@ async fn find(
             && !relays.iter().any(|relay| relay.serves(&count.route))
     };
     let name = |count: &RouteCount| (count.route.queue.to_string(), count.route.variant.number());
-    let mut sums = VecMap::new();
+    let mut sums = BTreeMap::new();
     for count in first.iter().filter(is_old) {
         if is_unrouted(count) {
             sums.insert(name(count), 0);
@@ -127,5 +125,5 @@ async fn find(
             version,
             messages,
         })
-        .collect_vec())
+        .collect())
 }

@@ -9,9 +9,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    collect::CollectVec as _,
     row::route::Queue,
-    sorted::SortShared as _,
     store::{
         DbTime, Dialect, Entry, Written,
         retry::retry,
@@ -76,7 +74,9 @@ impl Admin {
             let rows = db
                 .over_routes(SQL, "page", Some(queue.topic), values)
                 .await?;
-            rows.iter().map(WaitingPosition::read).try_collect_vec()
+            rows.iter()
+                .map(WaitingPosition::read)
+                .collect::<Result<Vec<_>, _>>()
         }
         .await;
         db.end(page).await
@@ -150,7 +150,7 @@ impl Executor<'_> {
             for row in self.rows(next.bind(limit).bind(queue.subscriber)).await? {
                 page.push(WaitingPosition::read(&row)?);
             }
-            page.sort_shared();
+            page.sort();
             // A row can move to another route between two statements.
             page.dedup();
             page.truncate(limit as usize);

@@ -11,7 +11,7 @@ use super::{
     super::{Amended, Amendment, Dialect, On, Prepared, Target, Written},
     dedup_keys, due_of, read, transaction,
 };
-use crate::{Error, MessageState, collect::CollectVec as _, row::route::Queue};
+use crate::{Error, MessageState, row::route::Queue};
 
 pub(crate) async fn amend(
     outbox: &Prepared,
@@ -67,10 +67,10 @@ struct Locked {
 /// Returns why the rows can't be changed. A message is changed for all subscribers or for none, so if `is_whole` is false because
 /// one of them has already handled its copy, the message counts as running.
 fn refusal(rows: &[Locked], is_whole: bool) -> Option<Amended> {
-    let states = rows
+    let states: Vec<_> = rows
         .iter()
         .map(|row| MessageState::parse(&row.state))
-        .collect_vec();
+        .collect();
     let Some(&first) = states.first() else {
         return Some(Amended::Not(None));
     };
@@ -200,7 +200,7 @@ impl Amending<'_, '_> {
             .await?
             .iter()
             .map(|row| read(row))
-            .try_collect_vec()
+            .collect()
     }
 
     async fn ask(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<String>, Error> {

@@ -11,7 +11,7 @@ use super::{
     publish::existing_of,
     transaction,
 };
-use crate::{Error, collect::CollectVec as _};
+use crate::Error;
 
 const DOING: &str = "looking for dedup keys";
 
@@ -43,10 +43,10 @@ pub(in crate::store) async fn taken_keys(
     chunk: &[&Envelope],
     has_to_verify: &mut bool,
 ) -> Result<Vec<Existing>, Error> {
-    let keys = chunk
+    let keys: Vec<_> = chunk
         .iter()
         .filter_map(|row| Some(json!([row.topic, row.dedup_key.as_deref()?, ""])))
-        .collect_vec();
+        .collect();
     if keys.is_empty() {
         return Ok(Vec::new());
     }
@@ -56,5 +56,5 @@ pub(in crate::store) async fn taken_keys(
     }
     let ids = Value::from(ids).to_string();
     let locked = on.ask(DOING, &outbox.by_text().lock_seen, &ids).await?;
-    locked.iter().map(|row| existing_of(row)).try_collect_vec()
+    locked.iter().map(|row| existing_of(row)).collect()
 }

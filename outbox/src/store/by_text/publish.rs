@@ -13,7 +13,7 @@ use super::{
     },
     dedup_keys, read, transaction, unreadable,
 };
-use crate::{Error, MessageState, collect::CollectVec as _, error::Kind};
+use crate::{Error, MessageState, error::Kind};
 
 const PUBLISHING: &str = "publishing";
 
@@ -109,20 +109,12 @@ impl Inserts<'_, '_> {
             .map(|row| json!([self.on.id(row.id), row.topic, row.dedup_key]));
         let asked = Value::from_iter(asked).to_string();
         let found = self.on.ask("looking for duplicates", sql, Some(&asked));
-        found
-            .await?
-            .iter()
-            .map(|row| existing_of(row))
-            .try_collect_vec()
+        found.await?.iter().map(|row| existing_of(row)).collect()
     }
 
     /// Finds the copies of those envelopes that have an id of their own.
     async fn copies(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
-        let own = chunk
-            .iter()
-            .copied()
-            .filter(|row| row.has_own_id)
-            .collect_vec();
+        let own: Vec<_> = chunk.iter().copied().filter(|row| row.has_own_id).collect();
         let copies = self.outbox.by_text().existing_copies.of(self.on.dialect);
         self.found(copies, &own).await
     }
@@ -214,7 +206,7 @@ impl Writer for Inserts<'_, '_> {
         others.retain(|row| !copied.contains(&row.id));
         if self.on.dialect == Dialect::Mysql {
             let keyed = others.iter().copied();
-            let keyed = keyed.filter(|row| row.dedup_key.is_some()).collect_vec();
+            let keyed: Vec<_> = keyed.filter(|row| row.dedup_key.is_some()).collect();
             existing.append(&mut self.found(&statements.existing_by_key, &keyed).await?);
             others.retain(|row| {
                 let is_taken =

@@ -10,8 +10,9 @@ impl Table {
     pub(super) fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, Locked> {
         let (members, snapshot, until) =
             (&claim.members, self.snapshot(), self.deadline(claim.lease));
-        let merged =
-            Vec::from_iter((0..members.len()).filter(|n| !self.paused.contains(members[*n].topic)));
+        let merged: Vec<_> = (0..members.len())
+            .filter(|n| !self.paused.contains(members[*n].topic))
+            .collect();
         let holds = |n: usize, lane| {
             self.holds(
                 claim.relay,
@@ -82,10 +83,14 @@ impl Table {
             (lane.in_flight, lane.leased_until) = (member.in_flight[number].clone(), until);
             lane.in_flight.extend(cell.iter().map(|it| it.1));
         }
-        let others = Vec::from_iter(self.topics.iter().filter(|(topic, row)| {
-            row.group.as_deref() == Some(claim.group)
-                && merged.iter().all(|n| members[*n].topic != *topic)
-        }));
+        let others: Vec<_> = self
+            .topics
+            .iter()
+            .filter(|(topic, row)| {
+                row.group.as_deref() == Some(claim.group)
+                    && merged.iter().all(|n| members[*n].topic != *topic)
+            })
+            .collect();
         Ok(GroupRows {
             are_others_empty: others
                 .iter()

@@ -172,11 +172,10 @@ impl Table {
         if found.iter().any(|row| row.is_locked && !row.is_unwritten()) {
             return Err(Locked);
         }
-        let found = Vec::from_iter(
-            found
-                .iter()
-                .map(|row| (row.id, row.lane.expect("it is ordered"))),
-        );
+        let found: Vec<_> = found
+            .iter()
+            .map(|row| (row.id, row.lane.expect("it is ordered")))
+            .collect();
         let (now, until) = (self.now, self.deadline(claim.lease));
         let mut in_flight = BTreeMap::<_, Vec<_>>::new();
         for (id, lane) in &found {
@@ -218,7 +217,7 @@ impl Table {
         if let Some(until) = leases.max().filter(|until| *until > self.now) {
             return Restored::Wait(until.since(self.now));
         }
-        let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+        let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
         for id in &ids {
             let row = self.row(*id);
             row.attempts -= u32::from(row.unsettled == 1 && row.attempts == row.error.0 + 3);

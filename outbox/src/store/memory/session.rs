@@ -15,7 +15,6 @@ use crate::{
         lane::LaneKey,
         route::{Queue, Route},
     },
-    sorted::VecMap,
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
         FirstInQueue, KeyQueue, LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification,
@@ -210,7 +209,7 @@ impl Session for Connected {
         self.run(|table| drop(table.relays.remove(&relay))).await
     }
 
-    async fn topics(&mut self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
+    async fn topics(&mut self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         self.run(|table| table.topics.clone()).await
     }
 
@@ -325,8 +324,10 @@ impl Session for Connected {
         until: DbTime,
     ) -> Result<Vec<Earlier>, sqlx::Error> {
         self.run(|table| {
-            let mut rows =
-                Vec::from_iter(queues.iter().flat_map(|queue| table.of(queue.borrowed())));
+            let mut rows: Vec<_> = queues
+                .iter()
+                .flat_map(|queue| table.of(queue.borrowed()))
+                .collect();
             rows.retain(|row| row.due_at <= until && (!row.is_dead || row.blocked_key.is_some()));
             let first = keys.iter().filter_map(|key| {
                 rows.iter()

@@ -16,7 +16,6 @@ use crate::{
         lane::LaneKey,
         route::{Queue, Route, Variant, lane_column},
     },
-    sorted::VecMap,
     store::{
         Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
         Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark, Written,
@@ -46,7 +45,7 @@ pub(crate) struct Table {
     pub(crate) last_id: i64,
     pub(crate) lanes: BTreeMap<(Queue<String>, usize), LaneRow>,
     pub(crate) relays: BTreeMap<Uuid, (DbTime, LiveRelay)>,
-    pub(crate) topics: VecMap<String, Recorded>,
+    pub(crate) topics: BTreeMap<String, Recorded>,
     pub(crate) subscribers: BTreeSet<Queue<String>>,
     /// The ordered topics that are paused.
     pub(crate) paused: BTreeSet<&'static str>,
@@ -226,7 +225,7 @@ impl Table {
     pub(super) fn of(&self, queue: Queue<&str>) -> Vec<&Row> {
         let is_of_queue =
             |row: &&Row| row.queue.topic == queue.topic && row.queue.subscriber == queue.subscriber;
-        let mut rows = Vec::from_iter(self.rows.values().filter(is_of_queue));
+        let mut rows: Vec<_> = self.rows.values().filter(is_of_queue).collect();
         rows.sort_by_key(|row| row.position());
         rows
     }

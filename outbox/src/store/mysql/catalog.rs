@@ -133,7 +133,9 @@ async fn exposures(store: &Mysql) -> Result<Vec<Exposure>, sqlx::Error> {
             .await?;
     connection.back();
     let ours = Privilege::all().into_iter();
-    let ours = Vec::from_iter(ours.map(|it| it.table.replacen("outbox", table.name(), 1)));
+    let ours: Vec<_> = ours
+        .map(|it| it.table.replacen("outbox", table.name(), 1))
+        .collect();
     let or_all = |name: Option<String>| match name {
         Some(name) => format!("`{}`", name.replace('`', "``")),
         None => "*".to_owned(),

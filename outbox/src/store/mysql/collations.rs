@@ -26,7 +26,7 @@ pub(super) async fn altered(store: &Mysql) -> Result<Vec<AlteredTable>, sqlx::Er
         let name = table.replacen("outbox", outbox.name(), 1);
         let ascii = Vec::from_iter(ascii_columns(definition));
         let is_altered = |column: &&str| found.iter().any(|it| it.0 == name && it.1 == *column);
-        let columns = Vec::from_iter(ascii.iter().map(|it| it.0).filter(is_altered));
+        let columns: Vec<_> = ascii.iter().map(|it| it.0).filter(is_altered).collect();
         if columns.is_empty() {
             continue;
         }
@@ -36,7 +36,7 @@ pub(super) async fn altered(store: &Mysql) -> Result<Vec<AlteredTable>, sqlx::Er
                 "ALTER TABLE {table} CONVERT TO CHARACTER SET utf8mb4 {BYTES};"
             ));
         }
-        let changes = Vec::from_iter(ascii.iter().map(|it| format!("MODIFY {}", it.1)));
+        let changes: Vec<_> = ascii.iter().map(|it| format!("MODIFY {}", it.1)).collect();
         repair.push(format!("ALTER TABLE {table} {};", changes.join(", ")));
         altered.push(AlteredTable {
             table,

@@ -69,7 +69,7 @@ async fn in_parts(
     queues: &[Queue<&str>],
 ) -> Result<Vec<Route<String>>, sqlx::Error> {
     let mut routes = Vec::new();
-    let mut lists = Vec::from_iter(queues.chunks(SCANNED_QUEUES).map(<[_]>::to_vec));
+    let mut lists: Vec<_> = queues.chunks(SCANNED_QUEUES).map(<[_]>::to_vec).collect();
     while let Some(mut queues) = lists.pop() {
         match scan(outbox, connection, &queues).await? {
             Scanned::All(found) => routes.extend(found),
@@ -143,11 +143,14 @@ mod tests {
                  WITH RECURSIVE numbers (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < 199) \
                  SELECT IF(b.n < 2, CONCAT('t', a.n * 2 + b.n), 't0'), '{}', 1, IF(b.n < 2, 16, b.n % 10 * 16) \
                  FROM numbers AS a, numbers AS b").await?;
-            let topics = Vec::from_iter((0..300).map(|n| format!("t{n}")));
-            let queues = Vec::from_iter(topics.iter().map(|topic| Queue {
-                topic: &**topic,
-                subscriber: "",
-            }));
+            let topics: Vec<_> = (0..300).map(|n| format!("t{n}")).collect();
+            let queues: Vec<_> = topics
+                .iter()
+                .map(|topic| Queue {
+                    topic: &**topic,
+                    subscriber: "",
+                })
+                .collect();
             // This also prepares the statement, which would otherwise wait for the lock without a time limit.
             let expected = key_routes(outbox.prepared(), &mut reader, &queues).await?;
             // The first topic has nine keys, and each of the others has one.

@@ -43,8 +43,9 @@ impl Lanes for Connected {
         // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
         let mut holders = self.holders(&listed).await?;
         let free = lanes.iter().zip(&holders);
-        let mut free =
-            Vec::from_iter(free.filter_map(|(lane, holder)| holder.is_none().then_some(*lane)));
+        let mut free: Vec<_> = free
+            .filter_map(|(lane, holder)| holder.is_none().then_some(*lane))
+            .collect();
         if !free.is_empty() {
             // All relays lock lanes in the same order.
             free.sort_unstable();
@@ -66,9 +67,9 @@ impl Lanes for Connected {
         let listed = listed_lanes(&KeptLane::ids(lanes));
         retry!(self.patience, "claim", self.try_keep(relay, &listed, hold))?;
         let holders = self.holders(&listed).await?.into_iter().enumerate();
-        Ok(Vec::from_iter(holders.filter_map(|(n, holder)| {
-            (holder == Some(relay)).then_some(n)
-        })))
+        Ok(holders
+            .filter_map(|(n, holder)| (holder == Some(relay)).then_some(n))
+            .collect())
     }
 
     async fn release_lanes(
@@ -90,14 +91,13 @@ impl Lanes for Connected {
         _: &[Restorer],
     ) -> Result<Vec<Restored>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let mut queues = Vec::from_iter(lanes.iter().map(|(queue, _)| *queue));
+        let mut queues: Vec<_> = lanes.iter().map(|(queue, _)| *queue).collect();
         queues.dedup();
         let of_keys = key_routes(&outbox, self.connection(), &queues).await?;
-        let parts = Vec::from_iter(
-            lanes
-                .iter()
-                .map(|&(queue, lane)| (queue, (Some(lane), None))),
-        );
+        let parts: Vec<_> = lanes
+            .iter()
+            .map(|&(queue, lane)| (queue, (Some(lane), None)))
+            .collect();
         let (_, mut routes) = survey_queues(&outbox, self.connection(), &parts, None).await?;
         routes.extend(of_keys.iter().map(Route::borrowed));
         let mut tx = self.begin().await?;
@@ -111,7 +111,7 @@ impl Lanes for Connected {
     ) -> Result<Vec<BlockedKey>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let routes = key_routes(&outbox, self.connection(), queues).await?;
-        let routes = Vec::from_iter(routes.iter().map(Route::borrowed));
+        let routes: Vec<_> = routes.iter().map(Route::borrowed).collect();
         let rows = for_routes(&outbox.mysql().lanes.lines, self.connection(), &routes).await?;
         let mut lines: HashMap<(usize, LaneKey), BlockedKey> = HashMap::new();
         for (route, row) in routes.iter().zip(&rows) {

@@ -16,9 +16,9 @@ pub(super) async fn missing(store: &Mysql, uses: Uses) -> Result<Option<MissingP
     let role = current(store, &needed).await;
     let role = role.context("checking the relay's privileges")?;
     let lacking = role.lacking.iter();
-    let missing = Vec::from_iter(
-        lacking.map(|it| format!("{} on {}", it.action, store.table_name(it.table))),
-    );
+    let missing: Vec<_> = lacking
+        .map(|it| format!("{} on {}", it.action, store.table_name(it.table)))
+        .collect();
     Ok((!missing.is_empty()).then(|| MissingPrivileges {
         missing,
         grants: store.grants(&needed, &role.grantee).join(" "),

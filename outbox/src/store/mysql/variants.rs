@@ -32,7 +32,7 @@ pub(super) async fn survey<'q>(
     parts: &[Part],
     cutoff: Option<DbTime>,
 ) -> Result<(LaneProbe, Vec<Route<&'q str>>), sqlx::Error> {
-    let parts = Vec::from_iter(parts.iter().map(|part| (queue, *part)));
+    let parts: Vec<_> = parts.iter().map(|part| (queue, *part)).collect();
     survey_queues(outbox, connection, &parts, cutoff).await
 }
 

@@ -10,7 +10,7 @@ use super::{
     },
     DEFAULT_SCHEMA, Postgres, Query, engine, partitions, privileges, row_security,
 };
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 /// The roles as which data APIs, such as those of Supabase, Neon and PostgREST, run the requests of anyone on the internet.
 const PUBLIC_ROLES: [&str; 4] = ["anon", "anonymous", "authenticated", "web_anon"];
@@ -48,7 +48,7 @@ impl Postgres {
         query: Query,
         decode: fn(&PgRow) -> Result<T, sqlx::Error>,
     ) -> Result<Vec<T>, sqlx::Error> {
-        self.read(query).await?.iter().map(decode).try_collect_vec()
+        self.read(query).await?.iter().map(decode).collect()
     }
 
     pub(super) fn schema_name(&self) -> &str {
@@ -126,7 +126,7 @@ impl Catalog for Postgres {
             self.by_table(privileges)
                 .into_iter()
                 .map(|(name, _)| name)
-                .collect_vec()
+                .collect::<Vec<_>>()
         };
         let mut of_upgrades = Privilege::all();
         of_upgrades.retain(|privilege| !ORIGINAL_TABLES.contains(&privilege.table));

@@ -18,7 +18,7 @@ use super::{
     signals::Signals,
     values::{column, interval},
 };
-use crate::{collect::CollectVec as _, lifecycle::Retry, row::route::Route};
+use crate::{lifecycle::Retry, row::route::Route};
 
 statements!("sql/claim.sql": now, probe, together, expired, reclaim, dead_letter);
 
@@ -248,6 +248,6 @@ impl ExpiredRows for Rows<'_> {
             .bind(ids)
             .bind(reason.to_owned());
         let rows = query.fetch_all(&mut *self.tx).await?;
-        rows.iter().map(|row| row.id(0)).try_collect_vec()
+        rows.iter().map(|row| row.id(0)).collect()
     }
 }

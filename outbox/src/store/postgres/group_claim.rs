@@ -16,11 +16,7 @@ use super::{
     session::Connected,
     values::{column, interval},
 };
-use crate::{
-    collect::CollectVec as _,
-    row::{lane::LANES, route::lane_of_column},
-    sorted::SortShared as _,
-};
+use crate::row::{lane::LANES, route::lane_of_column};
 
 statements!("sql/group_claim.sql": all, merge);
 
@@ -72,7 +68,7 @@ impl Connected {
             return Ok(None);
         };
         let mut result = GroupRows {
-            merged: Vec::from_iter(0..members.len()),
+            merged: (0..members.len()).collect(),
             is_whole: [true; LANES],
             are_others_empty: true,
             has_taken_all: true,
@@ -106,7 +102,7 @@ impl Connected {
             &self.outbox,
             &self.outbox.postgres().in_order.group.merge,
             claim,
-            cells.collect_vec(),
+            cells.collect::<Vec<_>>(),
         )
         .bind(claim.token)
         .bind(NEVER);
@@ -160,7 +156,7 @@ impl GroupRows {
     }
 
     fn sorted(mut self) -> Self {
-        self.rows.sort_shared_by_key(|(_, row)| row.position());
+        self.rows.sort_by_key(|(_, row)| row.position());
         self
     }
 }
@@ -199,5 +195,5 @@ fn positions(row: &PgRow, column: usize) -> Result<Vec<usize>, sqlx::Error> {
     Ok(subscripts
         .iter()
         .map(|n| n.unsigned_abs() as usize - 1)
-        .collect_vec())
+        .collect())
 }

@@ -15,7 +15,7 @@ use super::{
     signals::{Notifying, Signals},
     values::{column, interval},
 };
-use crate::{collect::CollectVec as _, row::lane::LaneKey};
+use crate::row::lane::LaneKey;
 
 #[derive(Debug)]
 pub(super) struct Statements {
@@ -145,7 +145,7 @@ impl Connected {
         let claimed = found
             .into_iter()
             .filter(|(lane, _)| recorded.contains(lane));
-        let mut rows = claimed.map(|(_, row)| row).collect_vec();
+        let mut rows: Vec<_> = claimed.map(|(_, row)| row).collect();
         for row in &mut rows {
             (row.row.claimed_at, row.snapshot) = (snapshot.at, Some(snapshot));
         }

@@ -12,7 +12,7 @@ use sqlx::{
 };
 
 use super::{super::migrate::SWITCH, DEFAULT_SCHEMA, Postgres, migrate::MIGRATIONS};
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 /// Marks the statements in a script's comments that prepare a large table for the script.
 const BEFORE: &str = "--> ";
@@ -75,13 +75,13 @@ SELECT collname <> 'C' FROM pg_attribute JOIN pg_collation ON pg_collation.oid =
 WHERE attrelid = '"public"."outbox"'::regclass AND attname = 'dedup_key'"#;
     let mut migrations = MIGRATIONS.scripts.migrations.into_iter();
     let migration = migrations.find(|migration| migration.version == version);
-    let mut scripts = migration.map(|migration| migration.sql).collect_vec();
+    let mut scripts: Vec<_> = migration.iter().map(|migration| migration.sql).collect();
     if version == SWITCH && truth(connection, rendered(store, HAS_OTHER_COLLATION)).await? {
         scripts.push(MIGRATIONS.scripts.transition_start);
     }
     let lines = scripts.into_iter().flat_map(str::lines);
     let marked = lines.filter_map(|line| line.strip_prefix(BEFORE));
-    Ok(marked.map(|line| line.trim_end_matches(';')).collect_vec())
+    Ok(marked.map(|line| line.trim_end_matches(';')).collect())
 }
 
 /// The quoted name of the index that a statement creates.

@@ -16,12 +16,9 @@ use super::{
     signals,
     values::column,
 };
-use crate::{
-    collect::CollectVec as _,
-    row::{
-        lane::LaneKey,
-        route::{Queue, lane_column},
-    },
+use crate::row::{
+    lane::LaneKey,
+    route::{Queue, lane_column},
 };
 
 statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired);
@@ -76,9 +73,7 @@ impl Lanes for Connected {
         .bind(micros(hold));
         let rows = self.run(query).await?;
         let position = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-        rows.iter()
-            .map(|row| row.rows(0).map(position))
-            .try_collect_vec()
+        rows.iter().map(|row| row.rows(0).map(position)).collect()
     }
 
     async fn release_lanes(
@@ -103,11 +98,7 @@ impl Lanes for Connected {
         let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.restore, lanes)
             .bind(column(by, |by| by.token))
             .bind(column(by, |by| by.before));
-        self.run(query)
-            .await?
-            .iter()
-            .map(Restored::read)
-            .try_collect_vec()
+        self.run(query).await?.iter().map(Restored::read).collect()
     }
 
     async fn blocked_keys(
@@ -120,7 +111,7 @@ impl Lanes for Connected {
         let rows = self.run(query).await?;
         rows.iter()
             .filter_map(|row| BlockedKey::read(row).transpose())
-            .try_collect_vec()
+            .collect()
     }
 
     async fn probe_lanes(
@@ -150,7 +141,7 @@ impl Lanes for Connected {
             has_subscribers: header.flag(4)?,
             unavailable_until: header.maybe_time(5)?,
             unsorted: unsorted.into_iter().flatten().min(),
-            lanes: lanes.try_collect_vec()?,
+            lanes: lanes.collect::<Result<Vec<_>, _>>()?,
         })
     }
 

@@ -11,7 +11,7 @@ use super::{
     claim::{Rows, of_claim},
     session::Connected,
 };
-use crate::{collect::CollectVec as _, lifecycle::Retry};
+use crate::lifecycle::Retry;
 
 statements!("sql/listed.sql": due, expired, claim, reclaim);
 
@@ -25,7 +25,7 @@ impl ListedClaims for Connected {
         };
         let query = of_claim(&self.outbox, sql, claim);
         let rows = self.run(query).await?;
-        rows.iter().map(|row| row.id(0)).try_collect_vec()
+        rows.iter().map(|row| row.id(0)).collect()
     }
 
     async fn claim_listed(

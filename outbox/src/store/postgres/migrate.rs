@@ -24,7 +24,7 @@ use super::{
     DEFAULT_SCHEMA, Postgres, Signals, indexes,
     scripts::protection,
 };
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 pub(super) const MIGRATIONS: Migrations = Migrations {
     render,
@@ -235,8 +235,10 @@ pub(super) async fn check_capture(store: &Postgres) -> Result<(), Error> {
             .bind(column);
         async move {
             let rows = store.run(query).await.context(OPERATION)?;
-            let names: Result<Vec<String>, sqlx::Error> =
-                rows.iter().map(|row| row.try_get(0)).try_collect_vec();
+            let names: Result<Vec<String>, sqlx::Error> = rows
+                .iter()
+                .map(|row| row.try_get(0))
+                .collect::<Result<Vec<_>, _>>();
             Ok::<_, Error>(names.context(OPERATION)?.join("`, `"))
         }
     };
@@ -338,5 +340,5 @@ async fn history(store: &Postgres, tx: &mut PgConnection) -> Result<Vec<Version>
                 min_reader: row.try_get(1)?,
             })
         })
-        .try_collect_vec()
+        .collect()
 }

@@ -11,7 +11,7 @@ use super::{
     catalog::quoted,
     engine,
 };
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 /// The connected role.
 pub(super) struct SessionRole {
@@ -82,7 +82,7 @@ pub(super) async fn missing(
         let lacking = role.lacking.iter();
         lacking
             .map(|it| format!("{} on {}", it.action, store.table_name(it.table)))
-            .collect_vec()
+            .collect::<Vec<_>>()
     };
     Ok((!missing.is_empty()).then(|| MissingPrivileges {
         role: login.name,
@@ -96,10 +96,7 @@ pub(super) async fn check_inbox(store: &Postgres) -> Result<(), Error> {
     const OPERATION: &str = "checking privileges on the inbox table";
     let mut purposes = Purpose::of(&[Role::Relay], Dialect::Postgres);
     purposes.retain(|purpose| purpose.needs_inbox());
-    let needed = purposes
-        .into_iter()
-        .flat_map(Purpose::privileges)
-        .collect_vec();
+    let needed: Vec<_> = purposes.into_iter().flat_map(Purpose::privileges).collect();
     let login = SessionRole::of(store).await.context(OPERATION)?;
     let role = login.privileges(store, &needed).await.context(OPERATION)?;
     if role.held.is_empty() && role.lacking.is_empty() {

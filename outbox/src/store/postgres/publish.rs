@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     Error,
-    collect::CollectVec as _,
     error::{Context as _, Kind},
 };
 
@@ -271,7 +270,7 @@ fn bind_many(query: Query, rows: &[&Envelope]) -> Query {
 /// The ids that the publisher chose.
 fn own_ids(rows: &[&Envelope]) -> Vec<Uuid> {
     let own = rows.iter().filter(|row| row.has_own_id);
-    own.map(|row| row.id).collect_vec()
+    own.map(|row| row.id).collect()
 }
 
 /// Like [`column()`], but leaves out trailing NULLs, because `unnest` pads a shorter array with them.
@@ -281,5 +280,5 @@ fn sparse<'a, T>(
 ) -> Vec<Option<T>> {
     let last = rows.iter().rposition(|row| value(row).is_some());
     let rows = &rows[..last.map_or(0, |last| last + 1)];
-    rows.iter().map(|row| value(row)).collect_vec()
+    rows.iter().map(|row| value(row)).collect()
 }

@@ -9,7 +9,7 @@ use super::{
     catalog::quoted,
     privileges::{SessionRole, schema_grant},
 };
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 /// Among the privileges that the role has, finds those that no policy allows, and those that policies allow for only some rows. A
 /// policy applies if it covers that command or all commands, and names the role, a role that it is a member of, or PUBLIC.
@@ -90,5 +90,5 @@ pub(super) async fn restrictions(
             ),
         })
     });
-    found.try_collect_vec().context(OPERATION)
+    found.collect::<Result<Vec<_>, _>>().context(OPERATION)
 }

@@ -19,7 +19,6 @@ use super::super::{
     is_connection, is_down, is_replica,
     sql::block,
 };
-use crate::collect::CollectVec as _;
 
 type Connector = connector::Connector<sqlx::Postgres>;
 
@@ -103,7 +102,7 @@ impl Servers {
         let pools = addresses
             .into_iter()
             .map(|address| Connector::new(pool.clone(), address, provider.cloned()));
-        Self::new(pools.collect_vec())
+        Self::new(pools.collect::<Vec<_>>())
     }
 
     /// The same servers with new pools.
@@ -117,7 +116,7 @@ impl Servers {
             .iter()
             .map(|server| server.with_pool(pool.clone(), provider.cloned()));
         Arc::new(Self {
-            pools: pools.collect_vec(),
+            pools: pools.collect(),
             primary: Mutex::new(*self.primary()),
         })
     }
@@ -318,7 +317,7 @@ pub(in crate::store) fn addresses(url: &str) -> Result<Vec<PgConnectOptions>, sq
     hosts
         .split(',')
         .map(|host| format!("{before}{host}{after}").parse())
-        .try_collect_vec()
+        .collect()
 }
 
 #[cfg(test)]

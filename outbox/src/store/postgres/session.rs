@@ -26,7 +26,7 @@ use super::{
     settings::SessionSettings,
     signals,
 };
-use crate::{Error, collect::CollectVec as _, error::Context as _};
+use crate::{Error, error::Context as _};
 
 pub(super) struct Connected {
     pub(super) outbox: Prepared,
@@ -68,7 +68,7 @@ impl Connected {
             ),
         ];
         let owned = |(name, value): (&'static str, &str)| (name, value.to_owned());
-        let mut values = PLANS.map(owned).into_iter().chain(timeouts).collect_vec();
+        let mut values: Vec<_> = PLANS.map(owned).into_iter().chain(timeouts).collect();
         let is_pooled = outbox.settings().transaction_pooling;
         let (mut connection, begin) = if is_pooled {
             let begin = values.iter().fold(

@@ -94,7 +94,7 @@ impl Claims for Connected {
         tx.commit().await?;
         drop(held);
         let packed: Vec<Packed<'_>> = unpacked(text)?;
-        let mut rows = Vec::from_iter(packed.into_iter().map(|row| row.claimed(now)));
+        let mut rows: Vec<_> = packed.into_iter().map(|row| row.claimed(now)).collect();
         for row in &found {
             rows.push(Claimed::of(row, now)?);
         }

@@ -52,12 +52,11 @@ pub(super) async fn next(
     let unsorted = of_queue(&statements.unsorted, claim.queue).bind(1);
     let unsorted = unsorted.fetch_optional(&mut *tx).await?;
     let unsorted = unsorted.as_ref().map(Position::read).transpose()?;
-    let scans = Vec::from_iter(
-        claim
-            .scans
-            .iter()
-            .filter(|scan| held.contains(&scan.number)),
-    );
+    let scans: Vec<_> = claim
+        .scans
+        .iter()
+        .filter(|scan| held.contains(&scan.number))
+        .collect();
     let asked = scans.iter().map(|scan| {
         (
             lane_column(Some(scan.number)),
@@ -68,7 +67,7 @@ pub(super) async fn next(
         .bind(json!(Vec::from_iter(asked)).to_string())
         .bind(claim.cutoff.map(DbTime::floor_millis))
         .bind(scans.iter().map(|scan| scan.limit).max().unwrap_or(0));
-    let mut of_scans = Vec::from_iter(scans.iter().map(|_| Vec::<Next>::new()));
+    let mut of_scans: Vec<_> = scans.iter().map(|_| Vec::<Next>::new()).collect();
     for variant in due.fetch_all(&mut *tx).await? {
         of_scans[variant.try_get::<u32, _>(0)? as usize]
             .append(&mut unpacked(variant.try_get(1)?)?);
@@ -94,7 +93,12 @@ pub(super) async fn next(
     rows.truncate(claim.limit as usize);
     let mut left = BytesLeft(claim.bytes);
     rows.retain(|(_, bytes)| left.takes(*bytes));
-    Ok(json!(Vec::from_iter(rows.iter().map(|(Position(.., id), _)| id))).to_string())
+    Ok(json!(
+        rows.iter()
+            .map(|(Position(.., id), _)| id)
+            .collect::<Vec<_>>()
+    )
+    .to_string())
 }
 
 /// Claims the next rows. The caller holds the write lock.

@@ -46,7 +46,7 @@ pub(super) fn schedules(plain: &Trace) -> Vec<Schedule> {
                 let between = (early + 1..late).filter(|n| {
                     !predecessors[late].contains(n) && !predecessors[*n].contains(&early)
                 });
-                let between = Vec::from_iter(between.map(|n| steps[n].label.clone()));
+                let between: Vec<_> = between.map(|n| steps[n].label.clone()).collect();
                 if !between.is_empty() {
                     add(false, between);
                 }

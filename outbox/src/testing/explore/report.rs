@@ -84,7 +84,7 @@ impl Difference {
             true => format!("{first} is delivered again after {until}"),
             false => format!("{until} overtakes {first}"),
         };
-        let mut lines = Vec::from_iter(trace.steps.iter().map(line));
+        let mut lines: Vec<_> = trace.steps.iter().map(line).collect();
         lines.dedup();
         let fix = if schedule.repeats {
             REPEAT_FIX

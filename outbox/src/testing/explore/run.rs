@@ -3,7 +3,7 @@
 //! Each delivery is chosen among the rows that a relay could claim at that moment, so no schedule can break a declared order.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -17,7 +17,6 @@ use crate::{
     operator::Paused,
     relay::Receiver,
     row::{postponed::POSTPONED, route::Queue},
-    sorted::VecMap,
     store::{MessageRow, Recorded, pause_of, testing::StoredRow},
 };
 
@@ -119,7 +118,7 @@ struct Runner<'a> {
     relay: &'a Relay,
     /// `None` in a plain run, and once the change has been made.
     schedule: Option<&'a Schedule>,
-    topics: VecMap<String, Recorded>,
+    topics: BTreeMap<String, Recorded>,
     pauses: Vec<Paused>,
     with_subscribers: HashSet<String>,
     /// The number and the label of each row.
@@ -169,8 +168,9 @@ impl Runner<'_> {
         let dead = rows
             .iter()
             .filter(|row| row.message.state == MessageState::Dead);
-        let mut dead_letters =
-            Vec::from_iter(dead.map(|row| row.message.route.queue.reported().to_string()));
+        let mut dead_letters: Vec<_> = dead
+            .map(|row| row.message.route.queue.reported().to_string())
+            .collect();
         dead_letters.sort();
         Ok(Trace {
             steps: self.steps,
@@ -206,10 +206,10 @@ impl Runner<'_> {
             }
         };
         // The ids of copies are hashes, so their order differs between runs.
-        let mut new = Vec::from_iter(
-            rows.iter()
-                .filter(|row| !self.labels.contains_key(&row.message.id)),
-        );
+        let mut new: Vec<_> = rows
+            .iter()
+            .filter(|row| !self.labels.contains_key(&row.message.id))
+            .collect();
         new.sort_by_key(|StoredRow { message: row, seq }| {
             (
                 row.due_at,
@@ -260,12 +260,12 @@ impl Runner<'_> {
             }
             let (queue, receiver) = (&row.route.queue, self.relay.receiver(&row.route));
             let (number, label) = self.labels[&row.id].clone();
-            let ends = Vec::from_iter(
-                self.steps
-                    .iter()
-                    .filter(|step| step.number == number)
-                    .map(|step| &step.end),
-            );
+            let ends: Vec<_> = self
+                .steps
+                .iter()
+                .filter(|step| step.number == number)
+                .map(|step| &step.end)
+                .collect();
             let order = self.order_of(row, receiver);
             let follows = order
                 .as_ref()

@@ -3,13 +3,12 @@
 //!
 //! Such a claim checks pauses, outages and subscribers itself. Anything unusual is left to the topics' own turns.
 
-use std::array;
+use std::{array, collections::BTreeSet};
 
 use tokio::time::Instant;
 
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::ordered::{
         Lane, LaneHolder, RoundKind, Step,
         fetch::ClaimKind,
@@ -17,7 +16,6 @@ use crate::{
         topic::{ClaimedBy, LastTurn},
     },
     row::lane::LANES,
-    sorted::VecSet,
 };
 
 /// How a group's claim has ended. If it has several statements, the greatest outcome counts.
@@ -60,12 +58,13 @@ impl LaneHolder<'_> {
     /// Claims from these lanes only. `full_round_at` is when the last full round expected more work.
     pub(in crate::relay::ordered) async fn claim_announced(
         &mut self,
-        lanes: VecSet<TopicLane>,
+        lanes: BTreeSet<TopicLane>,
         full_round_at: Instant,
     ) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
         self.run.before_claims(connection, cutoff).await?;
-        let (mut groups, mut announced) = (VecSet::new(), vec![[false; LANES]; self.topics.len()]);
+        let (mut groups, mut announced) =
+            (BTreeSet::new(), vec![[false; LANES]; self.topics.len()]);
         for (topic, lane) in lanes {
             let holding = &mut self.topics[topic];
             // The holders of the other lanes have received the same announcement.
@@ -140,7 +139,7 @@ impl LaneHolder<'_> {
             return Ok(Outcome::Unfinished);
         }
         let (first_topic, claimed) = (self.first_topic, self.claimed_in_step);
-        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect_vec();
+        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect::<Vec<_>>();
         self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
         let holding = &mut self.topics[topic];
         if self.claimed_in_step > claimed {

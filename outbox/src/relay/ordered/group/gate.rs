@@ -26,7 +26,6 @@ use uuid::Uuid;
 use super::places::Places;
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         Mode, Run,
         connection::{Connection, until_stopped, with_session},
@@ -252,7 +251,9 @@ impl Checker<'_> {
             open.append(&mut locked(&gate.asked));
             open.retain(|question| !question.answer.is_closed());
             let now = Instant::now();
-            let mut due = Vec::from_iter(open.extract_if(.., |question| question.check_at <= now));
+            let mut due: Vec<_> = open
+                .extract_if(.., |question| question.check_at <= now)
+                .collect();
             // The table has no news while this relay still has the earlier message in flight.
             if due.iter().any(|question| question.waits_for.is_some()) {
                 let in_flight = self.run.gate.places.advancing();
@@ -260,7 +261,7 @@ impl Checker<'_> {
             }
             while let Some(topic) = due.first().map(|question| question.topic) {
                 let of_topic = due.extract_if(.., |question| question.topic == topic);
-                let of_topic = of_topic.take(KEYS).collect_vec();
+                let of_topic: Vec<_> = of_topic.take(KEYS).collect();
                 open.extend(self.check(topic, of_topic).await);
             }
             let earliest = open.iter().min_by_key(|question| question.position);
@@ -327,10 +328,7 @@ impl Checker<'_> {
             self.queues.insert(topic, (queues, Instant::now()));
         }
         let queues = &self.queues[&topic].0;
-        let keys = questions
-            .iter()
-            .map(|question| &*question.key)
-            .collect_vec();
+        let keys: Vec<_> = questions.iter().map(|question| &*question.key).collect();
         let until = questions.iter().map(|question| question.until).max();
         with_session!(
             self.connection,

@@ -4,22 +4,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{
-    collect::CollectVec as _,
-    relay::{
-        Mode,
-        ordered::{
-            Lane, LaneHolder,
-            fan_out::Readers,
-            room::Load,
-            topic::{ClaimedBy, Merging},
-        },
-        scheduler::{
-            capacity::{LaneDemand, MIN_SHARE, Room},
-            memory::Reservation,
-        },
-        setup::served::Served,
+use crate::relay::{
+    Mode,
+    ordered::{
+        Lane, LaneHolder,
+        fan_out::Readers,
+        room::Load,
+        topic::{ClaimedBy, Merging},
     },
+    scheduler::{
+        capacity::{LaneDemand, MIN_SHARE, Room},
+        memory::Reservation,
+    },
+    setup::served::Served,
 };
 
 /// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
@@ -176,7 +173,7 @@ impl<'r> LaneHolder<'r> {
     ) -> (Room, Reservation) {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let (run, is_idle) = (self.run, self.run.in_flight.is_empty());
-        let served = topics.iter().map(|topic| self.served(*topic)).collect_vec();
+        let served: Vec<_> = topics.iter().map(|topic| self.served(*topic)).collect();
         let of_handlers = served.iter().map(|it| it.allowance()).min();
         let of_slots = topics
             .iter()

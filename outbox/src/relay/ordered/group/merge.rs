@@ -8,7 +8,6 @@ use uuid::Uuid;
 use super::{claim::Outcome, places::Proof};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         connection::with_session,
         ordered::{
@@ -44,7 +43,7 @@ impl LaneHolder<'_> {
             self.run,
             (0..LANES)
                 .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
-                .collect_vec(),
+                .collect::<Vec<_>>(),
         );
         // A topic that has dropped out since the round began needs a turn of its own.
         let has_dropped_out = |topic: &usize| {
@@ -170,7 +169,7 @@ impl LaneHolder<'_> {
             members,
             lanes: lanes
                 .map(|(lane, limit)| (*lane, number_of(*limit)))
-                .collect_vec(),
+                .collect(),
             limit: number_of(room.rows),
             bytes: room.bytes,
             token: Uuid::new_v4(),
@@ -270,8 +269,8 @@ impl LaneHolder<'_> {
                     .all(|n| claim.members[*n].watermarks[lane].is_some())
         });
         let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
-        let with_blocked_keys = states.filter(|it| it.has_blocked_keys()).collect_vec();
-        let mut of_topics = topics.iter().map(|_| Vec::new()).collect_vec();
+        let with_blocked_keys: Vec<_> = states.filter(|it| it.has_blocked_keys()).collect();
+        let mut of_topics: Vec<_> = topics.iter().map(|_| Vec::new()).collect();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
             let key = LaneKey::of(row.row.key.as_deref());
             let is_proven =

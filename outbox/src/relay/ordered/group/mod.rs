@@ -23,7 +23,6 @@ use crate::{
         scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
     },
     row::lane::LANES,
-    sorted::SortShared as _,
 };
 
 /// The topics of one order group that the relay serves for one subscriber.
@@ -50,8 +49,8 @@ impl Group {
     /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
     pub(super) fn all(run: &Run, holdings: &mut [Topic]) -> Vec<Self> {
         let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
-        let mut topics = Vec::from_iter(0..ordered.len());
-        topics.sort_shared_by_key(|topic| ordered[*topic].queue);
+        let mut topics: Vec<_> = (0..ordered.len()).collect();
+        topics.sort_by_key(|topic| ordered[*topic].queue);
         for topic in topics {
             let queue = ordered[topic].queue;
             let name = run.setup.subscribed.group_of(queue.topic);

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use super::gate::{KEYS, LONGEST_BLOCK};
 use crate::{
     Error,
-    collect::CollectVec as _,
     relay::{
         connection::with_session,
         ordered::{LaneHolder, listing::LISTING_TIME_SHARE},
@@ -36,14 +35,14 @@ impl LaneHolder<'_> {
             if self.groups[group].name.is_none() || began < self.groups[group].next_search_at {
                 continue;
             }
-            let pending = members
+            let pending: Vec<_> = members
                 .iter()
                 .map(|it| Pending {
                     queue: run.setup.ordered[*it].queue,
                     keys: run.ordered_topics[*it].pending_keys(),
                     behind_pauses: run.ordered_topics[*it].behind_pauses(),
                 })
-                .collect_vec();
+                .collect();
             let (mut found, mut failure) = (Vec::new().into_iter(), None);
             if pending.iter().any(|it| !it.keys.is_empty()) {
                 match with_session!(
@@ -100,17 +99,17 @@ async fn behind_blocked_keys(
     queues: &[Queue<String>],
     pending: &[Pending],
 ) -> Result<Vec<HashSet<LaneKey>>, sqlx::Error> {
-    let borrowed = queues.iter().map(Queue::borrowed).collect_vec();
+    let borrowed: Vec<_> = queues.iter().map(Queue::borrowed).collect();
     let mut blocked = session.blocked_keys(&borrowed).await?;
     blocked.retain(|it| it.is_dead || it.wait > LONGEST_BLOCK);
     if blocked.is_empty() {
         return Ok(vec![HashSet::new(); pending.len()]);
     }
     let blocked_keys = HashSet::<LaneKey>::from_iter(blocked.iter().map(|it| it.key));
-    let mut places = blocked
+    let mut places: Vec<_> = blocked
         .iter()
         .map(|it| (queues[it.queue].clone(), it.key))
-        .collect_vec();
+        .collect();
     for Pending { queue, keys, .. } in pending.iter().filter(|it| borrowed.contains(&it.queue)) {
         let keys = keys.iter().filter(|key| blocked_keys.contains(key));
         places.extend(keys.map(|key| (queue.owned(), *key)));
@@ -131,7 +130,7 @@ async fn behind_blocked_keys(
         };
         keys.iter().copied().filter(waits).collect()
     });
-    Ok(waiting.collect_vec())
+    Ok(waiting.collect())
 }
 
 /// Of the keys that were found behind a pause, selects those whose first message in the group is still in a paused topic. That message

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::HashMap};
 
 use uuid::{Uuid, fmt::Hyphenated};
 
-use crate::{sorted::SortShared as _, store::DeadReason};
+use crate::store::DeadReason;
 
 /// Replaces each id in a reason.
 pub(super) const PLACEHOLDER: &str = "<id>";
@@ -36,7 +36,7 @@ pub(super) fn merge(reasons: Vec<DeadReason>) -> Vec<DeadReason> {
             None => merged.push(reason),
         }
     }
-    merged.sort_shared_by_key(|reason| Reverse(reason.count));
+    merged.sort_by_key(|reason| Reverse(reason.count));
     merged
 }
 
