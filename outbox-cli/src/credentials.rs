@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
 use outbox::relay::{Credentials, Login};
+use outbox_contracts::file;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use sqlx::{ConnectOptions as _, postgres::PgConnectOptions};
@@ -11,7 +12,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::{args, failure::Failure, file, url};
+use crate::{args, failure::Failure, url};
 
 /// Leaves a relay time to connect, within its default timeouts.
 const TIMEOUT: Duration = Duration::from_secs(5);

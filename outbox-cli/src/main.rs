@@ -8,7 +8,6 @@ mod config;
 mod credentials;
 mod database;
 mod failure;
-mod file;
 mod hint;
 #[cfg(feature = "relay")]
 mod relay;

@@ -8,6 +8,9 @@ pub mod build;
 pub mod catalogue;
 pub mod check;
 pub mod document;
+// For the macros, the library and the command.
+#[doc(hidden)]
+pub mod file;
 mod json;
 pub mod package;
 pub mod schema;

@@ -6,8 +6,6 @@ mod duration;
 mod errors;
 mod event;
 mod event_enum;
-#[cfg(feature = "contracts")]
-mod file;
 mod from_ref;
 mod handler;
 mod krate;

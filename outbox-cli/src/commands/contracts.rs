@@ -9,7 +9,7 @@ use outbox_contracts::{
     build::Build,
     catalogue::Catalogue,
     check::{self, Live, Options, Relay, Route, Stored, Verdict},
-    package,
+    file, package,
     service::Service,
 };
 
@@ -17,7 +17,6 @@ use crate::{
     args,
     database::Database,
     failure::Failure,
-    file,
     show::{print, print_json, safe},
 };
 

@@ -2,7 +2,9 @@
 
 use std::{fs, io, path::Path};
 
-use crate::{failure::Failure, file};
+use outbox_contracts::file;
+
+use crate::failure::Failure;
 
 /// Writes the file, or with `only_check` fails if it differs. Returns a line that reports the outcome.
 ///

@@ -5,12 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use outbox_contracts::document::Files;
+use outbox_contracts::{document::Files, file};
 use outbox_generate::Message;
 use serde_json::Value;
 
 use super::contracts::files_in;
-use crate::{failure::Failure, file, show::tell};
+use crate::{failure::Failure, show::tell};
 
 /// Returns the messages in the order of their topics and versions, without those that `skip` names.
 pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, Failure> {

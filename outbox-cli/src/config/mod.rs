@@ -5,6 +5,7 @@ mod variables;
 
 use std::{ops::Range, path::Path};
 
+use outbox_contracts::file;
 use serde::Deserialize;
 use toml::{
     Spanned,
@@ -12,7 +13,7 @@ use toml::{
 };
 
 pub(crate) use self::variables::Variables;
-use crate::{failure::Failure, file};
+use crate::failure::Failure;
 
 /// The text of a configuration file.
 pub(crate) struct ConfigFile<'p> {

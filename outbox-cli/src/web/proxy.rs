@@ -8,6 +8,7 @@ use std::{
 };
 
 use axum::http::HeaderName;
+use outbox_contracts::file;
 use serde::Deserialize;
 use toml::{Spanned, de::DeValue};
 
@@ -17,10 +18,7 @@ use super::{
     gate::{Gate, SECRET_HEADER, is_user_name, without_port},
     grants::{ByName, Grants},
 };
-use crate::{
-    config::{Variables, Wrong, settings},
-    file,
-};
+use crate::config::{Variables, Wrong, settings};
 
 const SHORTEST_SECRET: usize = 32;
 

@@ -3,7 +3,10 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use outbox_contracts::document::{Document, resolve};
+use outbox_contracts::{
+    document::{Document, resolve},
+    file,
+};
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use serde_derive_internals::{
@@ -20,7 +23,6 @@ use super::{
 };
 use crate::{
     errors::Errors,
-    file,
     krate::Krate,
     span::{const_assert, ours, over},
     suggest::repair,

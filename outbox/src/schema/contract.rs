@@ -38,7 +38,8 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     let Some(ours) = Schema::of::<M>() else {
         return Ok(());
     };
-    let theirs = Schema::of_file(Contract::load(folder, file, super::file::text)?.schema);
+    let theirs =
+        Schema::of_file(Contract::load(folder, file, outbox_contracts::file::text)?.schema);
     if (theirs.topic(), theirs.version()) != (ours.topic(), ours.version()) {
         return Err(format!(
             "{file} is the schema of {theirs}, and `{}` is {ours}",

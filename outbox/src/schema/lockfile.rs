@@ -6,10 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use outbox_contracts::{pretty, schema::advice};
+use outbox_contracts::{file, pretty, schema::advice};
 
 use super::{
-    Change, Contract, Schema, file,
+    Change, Contract, Schema,
     renames::{self, Enum},
     round_trip, this_build,
 };

@@ -7,7 +7,6 @@ pub(crate) mod contract;
 pub(crate) mod declare;
 mod defaults;
 mod describe;
-mod file;
 pub(crate) mod json_kind;
 pub(crate) mod lockfile;
 mod renames;

@@ -2,9 +2,12 @@
 
 use std::path::Path;
 
-use outbox_contracts::package::{self, TopicFolder};
+use outbox_contracts::{
+    file,
+    package::{self, TopicFolder},
+};
 
-use super::{Schema, file, this_build};
+use super::{Schema, this_build};
 
 /// A file of this name says that the folder's type is in another build of the package.
 const KEEP: &str = "keep";

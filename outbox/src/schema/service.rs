@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
 use outbox_contracts::{
     build::Build,
+    file,
     schema::{Terms, Trust},
     service::{self, Entry, Reader},
 };
 
 use super::{
     describe::{self, Form},
-    file,
     lockfile::{COMMAND, UNSTABLE, is_accepting, save},
 };
 use crate::{

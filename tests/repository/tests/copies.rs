@@ -4,16 +4,12 @@
 use std::{path::Path, process::Command};
 
 /// Each file, and its copies.
-const COPIES: [(&str, &[&str]); 5] = [
+const COPIES: [(&str, &[&str]); 4] = [
     (
         "outbox-macros/src/schedule/cron.rs",
         &["outbox/src/schedule/cron.rs"],
     ),
     ("outbox-macros/src/topic.rs", &["outbox/src/row/topic.rs"]),
-    (
-        "outbox-macros/src/file.rs",
-        &["outbox/src/schema/file.rs", "outbox-cli/src/file.rs"],
-    ),
     (
         "LICENSE-APACHE",
         &[

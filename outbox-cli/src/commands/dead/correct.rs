@@ -7,6 +7,7 @@ use std::{
 };
 
 use outbox::operator::Correction;
+use outbox_contracts::file;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -15,7 +16,6 @@ use crate::{
     bulk,
     database::Database,
     failure::Failure,
-    file,
     hint::OUTBOX,
     show::{tell, word},
 };

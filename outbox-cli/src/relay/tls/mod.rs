@@ -6,13 +6,12 @@ pub(super) mod server;
 
 use std::path::{Path, PathBuf};
 
+use outbox_contracts::file;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use serde::Deserialize;
-
-use crate::file;
 
 /// The paths of PEM files.
 #[derive(Default, PartialEq, Deserialize)]

@@ -1,8 +1,5 @@
 //! Reads text files as editors and shells save them: in UTF-8, or in UTF-16 with a byte-order mark, which is common on
 //! Windows.
-//!
-//! The macros, the library and the `outbox` command each have a copy of this file. A test checks that the copies are
-//! identical.
 
 use std::{fs, io, path::Path};
 
@@ -11,12 +8,16 @@ use std::{fs, io, path::Path};
 /// # Errors
 ///
 /// Returns [`io::ErrorKind::InvalidData`] for any other encoding. The error names the encoding if it can be detected.
-pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     text(fs::read(path)?)
 }
 
 /// Like [`read`], for bytes that are already in memory.
-pub(crate) fn text(bytes: Vec<u8>) -> io::Result<String> {
+///
+/// # Errors
+///
+/// See [`read`].
+pub fn text(bytes: Vec<u8>) -> io::Result<String> {
     let utf_16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = units.as_chunks();
         let units: Vec<_> = pairs.iter().copied().map(unit).collect();
