@@ -1,4 +1,4 @@
-//! Counts handled messages for the whole process: fang's handlers, for one, can't be given state.
+//! Counts handled messages for the whole process, so that no peer's handler needs a state.
 
 use std::hint::black_box;
 use std::sync::Mutex;

@@ -81,9 +81,6 @@ async fn drain<P: Peer>(url: &str, count: usize) -> Result<Value> {
 }
 
 async fn publish<P: Peer>(url: &str, seconds: f64, producers: usize) -> Result<Value> {
-    if let Some(reason) = P::NOT_TRANSACTIONAL {
-        return Ok(json!({ "unsupported": reason }));
-    }
     let mut connected = Vec::new();
     for _ in 0..producers {
         connected.push(P::producer(url).await?);

@@ -1,10 +1,6 @@
 //! Runs one job of the benchmark against one peer: `peer NAME JOB URL [ARGUMENTS]`.
 
-#[cfg(feature = "all")]
-mod apalis;
 mod database;
-#[cfg(feature = "all")]
-mod fang;
 #[cfg(feature = "all")]
 mod graphile;
 mod handled;
@@ -16,10 +12,6 @@ mod peer;
 #[cfg(feature = "all")]
 mod pgmq;
 mod river;
-#[cfg(feature = "all")]
-mod sqlxmq;
-#[cfg(feature = "all")]
-mod underway;
 
 use std::env;
 
@@ -41,22 +33,12 @@ async fn main() -> Result<()> {
     };
     let answer = match name.as_str() {
         #[cfg(feature = "all")]
-        "apalis" => jobs::run::<apalis::Apalis>(job).await?,
-        #[cfg(feature = "all")]
-        "fang" => jobs::run::<fang::Fang>(job).await?,
-        #[cfg(feature = "all")]
         "graphile" => jobs::run::<graphile::Graphile<0>>(job).await?,
         #[cfg(feature = "all")]
         "graphile-ordered" => jobs::run::<graphile::Graphile<KEYS>>(job).await?,
         #[cfg(feature = "all")]
         "pgmq" => jobs::run::<pgmq::Pgmq>(job).await?,
         "river" => jobs::run::<river::River>(job).await?,
-        #[cfg(feature = "all")]
-        "sqlxmq" => jobs::run::<sqlxmq::Sqlxmq<0>>(job).await?,
-        #[cfg(feature = "all")]
-        "sqlxmq-ordered" => jobs::run::<sqlxmq::Sqlxmq<KEYS>>(job).await?,
-        #[cfg(feature = "all")]
-        "underway" => jobs::run::<underway::Underway>(job).await?,
         _ => bail!("no peer is called {name}"),
     };
     println!("{answer}");

@@ -17,9 +17,6 @@ pub enum Aim {
 }
 
 pub trait Peer {
-    /// Why the library's enqueue can't join the caller's transaction, if it can't.
-    const NOT_TRANSACTIONAL: Option<&'static str> = None;
-
     type Worker: Worker;
     type Producer: Producer;
 
@@ -52,7 +49,7 @@ pub trait Worker {
 }
 
 pub trait Producer: Send + 'static {
-    /// Inserts an order and enqueues its message, in one transaction where the peer can.
+    /// Inserts an order and enqueues its message, in one transaction.
     fn publish(&mut self, payload: &Payload) -> impl Future<Output = Result<Commit>> + Send;
 }
 

@@ -7,7 +7,7 @@ use outbox_benches::table::{number, print};
 use crate::benchmarks::Play;
 
 /// Those that are written in Rust, and drain this many within a few seconds.
-const CANDIDATES: [&str; 5] = ["by-hand", "outbox", "pgmq", "graphile", "apalis"];
+const CANDIDATES: [&str; 4] = ["by-hand", "outbox", "pgmq", "graphile"];
 const MESSAGES: u64 = 20_000;
 
 impl Play<'_> {

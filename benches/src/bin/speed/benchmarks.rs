@@ -142,7 +142,7 @@ impl Play<'_> {
             })
             .partition(|name| self.candidates.has(name));
         for name in absent {
-            println!("NOT RUN: {name}, since the peers are left out, or there is no Node.js");
+            println!("NOT RUN: {name}, since the peers are left out");
         }
         present
     }

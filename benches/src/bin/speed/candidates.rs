@@ -13,8 +13,6 @@ pub(crate) struct Candidates {
     ours: PathBuf,
     /// Those of others, unless they are left out.
     peers: Option<PathBuf>,
-    /// The script for Node.js, if there is one to run it.
-    node: Option<PathBuf>,
     /// Ours as another commit has them, if one is to be compared.
     earlier: Option<PathBuf>,
 }
@@ -58,9 +56,6 @@ const OURS: [&str; 25] = [
     "outbox-silent",
 ];
 
-/// Peers that run in Node.js.
-const NODE: [&str; 2] = ["graphile-worker", "pg-boss"];
-
 impl Candidates {
     /// `benches/speed` says where they are.
     pub(crate) fn find() -> Result<Self, Box<dyn Error>> {
@@ -69,7 +64,6 @@ impl Candidates {
         Ok(Self {
             ours: path("SPEED_CANDIDATE").ok_or_else(|| missing("SPEED_CANDIDATE"))?,
             peers: path("SPEED_PEERS"),
-            node: path("SPEED_NODE"),
             earlier: path("SPEED_EARLIER"),
         })
     }
@@ -78,7 +72,6 @@ impl Candidates {
     pub(crate) fn has(&self, name: &str) -> bool {
         match name.starts_with(EARLIER) {
             true => self.earlier.is_some(),
-            false if NODE.contains(&name) => self.node.is_some(),
             false => self.peers.is_some() || OURS.contains(&name),
         }
     }
@@ -88,14 +81,9 @@ impl Candidates {
             (Some(name), Some(earlier)) => (name, earlier),
             _ => (name, &self.ours),
         };
-        let mut command = match &self.node {
-            _ if OURS.contains(&name) => Command::new(ours),
-            Some(script) if NODE.contains(&name) => {
-                let mut node = Command::new("node");
-                node.arg(script);
-                node
-            }
-            _ => Command::new(self.peers.as_deref().unwrap_or(ours)),
+        let mut command = match &self.peers {
+            Some(peers) if !OURS.contains(&name) => Command::new(peers),
+            _ => Command::new(ours),
         };
         command
             .arg(name)

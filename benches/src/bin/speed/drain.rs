@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// How many messages each drains.
-const DRAINS: [(&str, u64); 14] = [
+const DRAINS: [(&str, u64); 9] = [
     ("by-hand", 50_000),
     ("floor", 50_000),
     ("floor-two-claimers", 50_000),
@@ -21,12 +21,7 @@ const DRAINS: [(&str, u64); 14] = [
     ("outbox-default", 50_000),
     ("graphile", 50_000),
     ("pgmq", 50_000),
-    ("apalis", 50_000),
-    ("graphile-worker", 50_000),
-    ("pg-boss", 50_000),
     ("river", 50_000),
-    ("sqlxmq", 10_000),
-    ("underway", 1_000),
 ];
 
 /// One drain, per message.

@@ -7,7 +7,7 @@ use outbox_benches::table::{number, print};
 use crate::{benchmarks::Play, drain::Drains, turns::SELDOM};
 
 /// Who drains, how many messages, and who does the same without an order.
-const DRAINS: [(&str, u64, &str); 10] = [
+const DRAINS: [(&str, u64, &str); 8] = [
     ("by-hand", 100_000, "outbox"),
     ("outbox", 100_000, "outbox"),
     ("outbox-ordered", 100_000, "outbox"),
@@ -16,8 +16,6 @@ const DRAINS: [(&str, u64, &str); 10] = [
     ("outbox-ordered-stuck-key", 100_000, "outbox"),
     ("graphile", 50_000, "graphile"),
     ("graphile-ordered", 10_000, "graphile"),
-    ("sqlxmq", 10_000, "sqlxmq"),
-    ("sqlxmq-ordered", 10_000, "sqlxmq"),
 ];
 
 impl Play<'_> {

@@ -9,18 +9,14 @@ use crate::{
     turns::{every, rate},
 };
 
-const PUBLISHERS: [&str; 11] = [
+const PUBLISHERS: [&str; 7] = [
     "orders-only",
     "minimal",
     "outbox-silent",
     "outbox",
     "pgmq",
     "graphile",
-    "apalis",
     "river",
-    "sqlxmq",
-    "underway",
-    "pg-boss",
 ];
 
 impl Play<'_> {

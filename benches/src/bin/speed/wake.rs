@@ -11,17 +11,7 @@ use crate::{
     turns::{SELDOM, every, rate},
 };
 
-const LISTENERS: [&str; 9] = [
-    "by-hand-notifying",
-    "outbox",
-    "graphile",
-    "sqlxmq",
-    "apalis",
-    "pgmq",
-    "graphile-worker",
-    "river",
-    "underway",
-];
+const LISTENERS: [&str; 5] = ["by-hand-notifying", "outbox", "graphile", "pgmq", "river"];
 
 /// Who listens while 32 publishers commit, and where.
 #[derive(Debug, Clone, Copy)]
