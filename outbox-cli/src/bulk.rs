@@ -9,7 +9,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
-use outbox::Bulk;
+use outbox::operator::Bulk;
 
 use crate::{
     args::How,

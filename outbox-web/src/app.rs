@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use outbox::{DeadLetters, Error, Outbox, Stats};
+use outbox::{
+    Error, Outbox,
+    operator::{DeadLetters, Stats},
+};
 
 use crate::{
     Operator, builder::Operators, reasons::Reasons, recent::Recent, shown::COUNTED, tables::Tables,

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-use outbox::DeadLetters;
+use outbox::operator::DeadLetters;
 
 use crate::{fields::Fields, shown::foreign};
 

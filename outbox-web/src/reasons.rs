@@ -1,6 +1,6 @@
 //! Dead letters grouped by topic and last error.
 
-use outbox::{DeadLetters, Error};
+use outbox::{Error, operator::DeadLetters};
 
 /// The number of dead letters for each topic and last error.
 pub(crate) struct Reasons {

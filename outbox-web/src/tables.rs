@@ -4,9 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use outbox::{
-    Contents, DatabasePool, DeadLetters, Error, Found, Journal, MessageRef, Outbox, StatsQuery,
-    Story,
-    operator::{HeldUpCursor, HeldUpPage, Messages, Traffic},
+    DatabasePool, Error, Outbox,
+    operator::{
+        Contents, DeadLetters, Found, HeldUpCursor, HeldUpPage, Journal, MessageRef, Messages,
+        StatsQuery, Story, Traffic,
+    },
 };
 use uuid::Uuid;
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::{
-    Error, Seal,
-    seal::Sealer,
+    Error,
+    seal::{Seal, Sealer},
     store::{Prepared, Settings, Signature, Table},
 };
 

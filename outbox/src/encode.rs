@@ -2,7 +2,7 @@
 
 use std::{fmt, panic::catch_unwind};
 
-use crate::{Message, Sink, decode::decode};
+use crate::{Message, decode::decode, sink::Sink};
 
 /// A [`Sink`] that sends [`Outgoing::body`](crate::sink::Outgoing::body), which need not be JSON. Only such a sink can be used in a
 /// forward with an [`encode` function](crate::docs::receiving#other-encodings).

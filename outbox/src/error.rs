@@ -3,9 +3,10 @@
 use std::{error::Error as StdError, fmt};
 
 use crate::{
-    Dialect, DriverError, Invalid, SealError,
+    Invalid,
     row::route::Queue,
-    store::{ASKING_THE_INBOX, Foreseen},
+    seal::SealError,
+    store::{ASKING_THE_INBOX, Dialect, DriverError, Foreseen},
 };
 
 /// The error type of this library.

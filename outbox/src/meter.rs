@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::{Stats, relay::SourceStatus};
+use crate::{operator::Stats, relay::SourceStatus};
 
 pub(crate) fn published(topic: &'static str) {
     #[cfg(feature = "metrics")]
@@ -295,7 +295,7 @@ mod backlog {
 
     use metrics::gauge;
 
-    use crate::{RouteStats, Stats};
+    use crate::operator::{RouteStats, Stats};
 
     /// For each outbox, the topics and versions that had rows at the last update.
     static COUNTED: Mutex<BTreeMap<String, BTreeSet<(String, u32)>>> = Mutex::new(BTreeMap::new());

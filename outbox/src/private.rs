@@ -47,7 +47,10 @@ pub use crate::{
 
 use std::pin::Pin;
 
-use crate::{Decision, Invalid, handler::decoded};
+use crate::{
+    Invalid,
+    handler::{Decision, decoded},
+};
 
 #[cfg(feature = "schedule")]
 pub use crate::schedule::{Recurring, Schedule};

@@ -149,7 +149,7 @@ impl Outgoing {
     }
 
     /// The outbox that the message comes from, if the relay serves [many outboxes](crate::docs::many_outboxes).
-    pub fn origin(&self) -> Option<&crate::Origin> {
+    pub fn origin(&self) -> Option<&crate::handler::origin::Origin> {
         self.0.delivery.origin()
     }
 

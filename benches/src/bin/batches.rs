@@ -7,7 +7,10 @@
 
 use std::{error::Error, time::Instant};
 
-use outbox::{FromRef, HandlerError, Outgoing, Sink, State};
+use outbox::{
+    FromRef, HandlerError, State,
+    sink::{Outgoing, Sink},
+};
 use outbox_benches::table::{Figures, print};
 use outbox_tests::{Db, relay};
 use sqlx::PgPool;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::SystemTime};
 
-use outbox::Outgoing;
+use outbox::sink::Outgoing;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::signature::seconds;

@@ -16,7 +16,10 @@ use std::{
     time::SystemTime,
 };
 
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 use reqwest::{
     Client, RequestBuilder, Response, Url,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},

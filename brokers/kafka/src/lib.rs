@@ -9,7 +9,10 @@ mod source;
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 use rdkafka::{
     ClientConfig, ClientContext,
     client::DefaultClientContext,

@@ -1,6 +1,6 @@
 //! Converts a message to a Kafka record.
 
-use outbox::Outgoing;
+use outbox::sink::Outgoing;
 use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::FutureRecord,

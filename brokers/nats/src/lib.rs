@@ -24,7 +24,10 @@ use async_nats::{
     },
 };
 use futures_util::future::join_all;
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 
 pub use self::source::{NatsReader, NatsSource};
 

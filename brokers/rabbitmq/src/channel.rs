@@ -11,7 +11,7 @@ use lapin::{
     types::{FieldTable, ShortString},
     uri::AMQPUri,
 };
-use outbox::{HandlerError, Outgoing};
+use outbox::{HandlerError, sink::Outgoing};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::Server;

@@ -10,7 +10,10 @@ use lapin::{
     BasicProperties,
     types::{AMQPValue, FieldTable, LongString, ShortString},
 };
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 use tokio::sync::Mutex;
 
 pub use self::source::{RabbitMqReader, RabbitMqSource};

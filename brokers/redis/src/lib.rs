@@ -6,7 +6,10 @@ mod source;
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesOrdered};
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind};
 use tokio::time::timeout;
 

@@ -1,6 +1,6 @@
 //! Sends messages in batch API calls, and reports the outcome of each message.
 
-use outbox::{HandlerError, Outgoing};
+use outbox::{HandlerError, sink::Outgoing};
 
 use crate::entry::{Entry, TIMEOUT, calls};
 

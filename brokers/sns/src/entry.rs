@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use outbox::{HandlerError, Outgoing};
+use outbox::{HandlerError, sink::Outgoing};
 use sha2::{Digest as _, Sha256};
 
 /// The attribute that carries the topic. It is not named `topic`, because publishers may already use a header of that name, and

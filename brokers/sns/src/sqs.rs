@@ -7,7 +7,10 @@ use aws_sdk_sqs::{
     error::BuildError,
     types::{MessageAttributeValue, SendMessageBatchRequestEntry},
 };
-use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, SendsBytes, Sink},
+};
 
 use crate::{
     BATCH, BROKER,

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
-use outbox::{FromRef, Relay, RelayHandle};
+use outbox::{FromRef, Relay, relay::RelayHandle};
 use outbox_http::{Http, WebhookSource};
 use sqlx::{
     SqlitePool,

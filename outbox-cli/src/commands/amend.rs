@@ -1,6 +1,6 @@
 //! `outbox cancel` and `outbox reschedule`.
 
-use outbox::{Cancellation, MessageRef, Rescheduling, operator::MessageAction};
+use outbox::operator::{Cancellation, MessageAction, MessageRef, Rescheduling};
 
 use crate::{
     args::{Cancel, Reschedule, Which},

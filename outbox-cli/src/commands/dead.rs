@@ -7,7 +7,7 @@ mod list;
 mod reasons;
 mod show;
 
-use outbox::{Bulk, DeadLetter, DeadLetters};
+use outbox::operator::{Bulk, DeadLetter, DeadLetters};
 use uuid::Uuid;
 
 use super::{story, topics};

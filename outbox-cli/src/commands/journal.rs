@@ -2,7 +2,7 @@
 
 use std::io::{self, Write as _};
 
-use outbox::{Journal, JournalEntry};
+use outbox::operator::{Journal, JournalEntry};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

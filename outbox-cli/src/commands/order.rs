@@ -1,6 +1,6 @@
 //! `outbox keys`, `outbox pass-over`, `outbox unorder` and `outbox ungroup`.
 
-use outbox::{HeldUpKey, operator::BlockerState};
+use outbox::operator::{BlockerState, HeldUpKey};
 use serde_json::json;
 
 use crate::{

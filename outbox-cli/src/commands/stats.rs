@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use outbox::{Paused, Stats, operator::Bottleneck};
+use outbox::operator::{Bottleneck, Paused, Stats};
 use serde_json::json;
 
 use crate::{

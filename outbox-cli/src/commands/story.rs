@@ -1,7 +1,7 @@
 //! `outbox show` and `outbox find`.
 
-use outbox::{
-    Contents, Failure as Attempt, Found, MessageRef, Standing, Story, operator::MessageAction,
+use outbox::operator::{
+    Contents, Failure as Attempt, Found, MessageAction, MessageRef, Standing, Story,
 };
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use outbox::{RouteStats, Stats, Subscriber};
+use outbox::operator::{RouteStats, Stats, Subscriber};
 use serde_json::json;
 
 use super::topics;

@@ -1,6 +1,6 @@
 //! Looks up topics in the statistics, to help with a mistyped topic name.
 
-use outbox::{Stats, operator::Paused};
+use outbox::operator::{Paused, Stats};
 
 use crate::{database::Database, failure::Failure, show::word};
 

@@ -3,7 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outbox::{Forwards, Relay, RelayBuilder, relay::HasState, sink::Forward};
+use outbox::{
+    Relay,
+    relay::{HasState, RelayBuilder},
+    sink::{Forward, Forwards},
+};
 
 use super::{config::Config, destination::Destination, plan::Plan};
 use crate::{

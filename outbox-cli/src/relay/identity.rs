@@ -1,6 +1,6 @@
 //! Recognizes the relays that run this configuration, or another revision of it.
 
-use outbox::LiveRelay;
+use outbox::operator::LiveRelay;
 use toml::{Spanned, de::DeValue};
 
 use super::config::{Wrong, settings};

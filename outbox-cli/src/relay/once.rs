@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use outbox::{Counts, Health, operator::RouteStats};
+use outbox::{
+    operator::RouteStats,
+    relay::{Counts, Health},
+};
 
 use super::{
     assemble::{self, Topics},

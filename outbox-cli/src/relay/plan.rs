@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outbox::{LiveRelay, Stats, source::UNROUTED};
+use outbox::{
+    operator::{LiveRelay, Stats},
+    source::UNROUTED,
+};
 
 use super::{
     config::{Config, Target},

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use outbox::Outgoing;
+use outbox::sink::Outgoing;
 use outbox_generate::Message;
 
 use super::config::Config;

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{RelayHandle, Stats, source::UNROUTED};
+use outbox::{operator::Stats, relay::RelayHandle, source::UNROUTED};
 use tokio::task::JoinSet;
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
 use axum::{Json, Router, http::StatusCode, response::IntoResponse, routing::get};
 use metrics::gauge;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use outbox::{Forwards, Health, Relay, Stats};
+use outbox::{Relay, operator::Stats, relay::Health, sink::Forwards};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 

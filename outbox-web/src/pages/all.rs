@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::Stats;
+use outbox::operator::Stats;
 
 use super::form;
 use crate::{

@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::Bulk;
+use outbox::operator::Bulk;
 
 use super::{Watch, again, dead, form, page};
 use crate::{

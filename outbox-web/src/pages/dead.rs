@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
-use outbox::DeadLetter;
+use outbox::operator::DeadLetter;
 
 use super::{
     Watch, form, page,

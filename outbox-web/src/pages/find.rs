@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::{Found, MessageRef, operator::Scan};
+use outbox::operator::{Found, MessageRef, Scan};
 use uuid::Uuid;
 
 use super::{Watch, form, page, selection};

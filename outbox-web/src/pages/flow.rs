@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use outbox::{LiveRelay, Stats, operator::EndpointRole};
+use outbox::operator::{EndpointRole, LiveRelay, Stats};
 
 use crate::{
     around::Visit,

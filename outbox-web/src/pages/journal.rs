@@ -1,7 +1,7 @@
 //! The journal of operator actions.
 
 use maud::{Markup, html};
-use outbox::{Error, JournalEntry};
+use outbox::{Error, operator::JournalEntry};
 use uuid::Uuid;
 
 use crate::{

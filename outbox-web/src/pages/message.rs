@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::{Contents, Standing, Story, operator::MessageAction};
+use outbox::operator::{Contents, MessageAction, Standing, Story};
 use uuid::Uuid;
 
 use super::{

@@ -9,10 +9,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::{
-    HeldUpKey, RouteStats,
-    operator::{BlockerState, HeldUpPage, TopicStatus},
-};
+use outbox::operator::{BlockerState, HeldUpKey, HeldUpPage, RouteStats, TopicStatus};
 
 use super::{
     Watch, all, dead, flow, form, page,

@@ -10,7 +10,11 @@ use diesel_2::{
     sql_types::Text,
 };
 
-use crate::{Dialect, DriverError, EnlistBlocking, EnlistedBlocking, Error};
+use crate::{
+    Error,
+    publish::{EnlistBlocking, EnlistedBlocking},
+    store::{Dialect, DriverError},
+};
 
 macro_rules! diesel {
     ($backend:ty, $dialect:ident) => {

@@ -11,8 +11,9 @@ use diesel_async_0_10::{AsyncConnection, RunQueryDsl as _, TransactionManager as
 
 use super::diesel::{Answer, refused};
 use crate::{
-    Answering, Dialect, Driver, Enlist, Enlisted, Error,
-    store::{Foreign, On, Open},
+    Error,
+    publish::{Enlist, Enlisted},
+    store::{Answering, Dialect, Driver, Foreign, On, Open},
 };
 
 /// Protects a connection of diesel-async against a cancelled transaction.

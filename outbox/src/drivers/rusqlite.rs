@@ -2,7 +2,11 @@
 
 use rusqlite_0_43::{Connection, Error as Refused, Savepoint, Transaction};
 
-use crate::{Dialect, DriverError, EnlistBlocking, EnlistedBlocking, Error};
+use crate::{
+    Error,
+    publish::{EnlistBlocking, EnlistedBlocking},
+    store::{Dialect, DriverError},
+};
 
 impl EnlistBlocking for Transaction<'_> {
     fn enlist_blocking(&mut self) -> Result<EnlistedBlocking<'_>, Error> {

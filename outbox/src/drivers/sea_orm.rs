@@ -8,7 +8,11 @@ macro_rules! sea_orm {
                 ConnectionTrait as _, DatabaseTransaction, DbBackend, DbErr, RuntimeErr, Statement,
             };
 
-            use crate::{Answering, Dialect, Driver, DriverError, Enlist, Enlisted, Error};
+            use crate::{
+                Error,
+                publish::{Enlist, Enlisted},
+                store::{Answering, Dialect, Driver, DriverError},
+            };
 
             impl Enlist for DatabaseTransaction {
                 fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {

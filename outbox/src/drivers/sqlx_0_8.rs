@@ -6,8 +6,9 @@ use sqlx_0_8::{
 };
 
 use crate::{
-    Answering, Dialect, Driver, DriverError, Enlist, Enlisted, Error,
-    store::{Foreign, On, Open, Sqlx08Connection},
+    Error,
+    publish::{Enlist, Enlisted},
+    store::{Answering, Dialect, Driver, DriverError, Foreign, On, Open, Sqlx08Connection},
 };
 
 impl<DB: Database> Enlist for Transaction<'_, DB>

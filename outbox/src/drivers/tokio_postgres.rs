@@ -2,7 +2,11 @@
 
 use tokio_postgres_0_7::{Error as Refused, Transaction, types::Type};
 
-use crate::{Answering, Dialect, Driver, DriverError, Enlist, Enlisted, Error};
+use crate::{
+    Error,
+    publish::{Enlist, Enlisted},
+    store::{Answering, Dialect, Driver, DriverError},
+};
 
 impl Enlist for Transaction<'_> {
     fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {

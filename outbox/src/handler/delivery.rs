@@ -12,9 +12,10 @@ use uuid::Uuid;
 
 use super::PoolUser;
 use crate::{
-    Origin, Outbox, Publication, Publish,
+    Outbox, Publish,
     cause::{CAUSATION_ID, CORRELATION_ID},
-    handler::lease::Lease,
+    handler::{lease::Lease, origin::Origin},
+    publish::Publication,
     row::headers::{MESSAGE_ID, POSITION},
     store::{DbTime, Verdict},
 };

@@ -9,10 +9,10 @@ use sqlx::{Pool, Transaction};
 
 use super::{Delivery, IntoOutcome, Outcome, delivery::Settles, error::BoxError};
 use crate::{
-    Enlist, Enlisted, Error, Publishing,
+    Error,
     cause::{self, Cause},
     error::{Context as _, Kind},
-    publish::{EnlistedDatabase, answered, guarded::Guarded},
+    publish::{Enlist, Enlisted, EnlistedDatabase, Publishing, answered, guarded::Guarded},
     store::{self, LeaseId},
 };
 

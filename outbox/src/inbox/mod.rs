@@ -15,9 +15,9 @@ pub use self::{
     request::{Request, Requested},
 };
 use crate::{
-    Enlist, Enlisted, Error, Outbox, Publishing,
+    Error, Outbox,
     error::Kind,
-    publish::answered,
+    publish::{Enlist, Enlisted, Publishing, answered},
     row::topic,
     store::{self, ASKING_THE_INBOX, Handled},
 };

@@ -2,8 +2,8 @@
 
 use super::{Earlier, Inbox, MessageId, spellings::Spellings};
 use crate::{
-    Enlist, Enlisted, Error, Publishing,
-    publish::answered,
+    Error,
+    publish::{Enlist, Enlisted, Publishing, answered},
     row::fnv::hash_bytes,
     store::{self, ASKING_THE_INBOX, Handled, On},
 };

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::stats::{RouteStats, Stats};
-use crate::{LiveRelay, row::route::Queue, store::RecentWork};
+use crate::{
+    row::route::Queue,
+    store::{LiveRelay, RecentWork},
+};
 
 /// Messages that have been due for this long are a backlog. Shorter waits are normal in a burst.
 pub(super) const BEHIND: Duration = Duration::from_secs(10);

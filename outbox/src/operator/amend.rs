@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
 use crate::{
-    Enlist, Enlisted, Error, Fate, Message, MessageState, Outbox, Published, Publishing,
-    publish::{answered, check_delay},
-    store::{self, Amended, Amendment, Due, Entry, Target},
+    Error, Message, Outbox, Published,
+    lifecycle::MessageState,
+    publish::{Enlist, Enlisted, Publishing, answered, check_delay},
+    store::{self, Amended, Amendment, Due, Entry, Fate, Target},
 };
 
 /// Identifies a published message, either by id or by topic and dedup key.

@@ -6,8 +6,9 @@ use uuid::Uuid;
 
 use super::{Blocker, HeldUpKey, story::Around};
 use crate::{
-    Error, Outbox, Standing,
+    Error, Outbox,
     error::Context as _,
+    operator::Standing,
     row::{fnv::hash_64, route::Queue},
     store::{self, Admin, DatabasePool, FirstInQueue, KeyQueue, MessageRow},
 };

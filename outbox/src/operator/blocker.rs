@@ -5,7 +5,11 @@ use std::fmt;
 use uuid::Uuid;
 
 use super::story::Around;
-use crate::{Failure, MessageState, Standing, store::MessageRow};
+use crate::{
+    lifecycle::MessageState,
+    operator::Standing,
+    store::{Failure, MessageRow},
+};
 
 /// The message that a [blocked key](crate::operator::HeldUpKey) waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{DeadLetter, DeadLetters, Discarded, store::Cursor};
+use crate::{
+    operator::DeadLetters,
+    store::{Cursor, DeadLetter, Discarded},
+};
 
 /// Filters. A dead letter must match every filter that you set. Without filters, all dead letters are selected.
 impl DeadLetters {

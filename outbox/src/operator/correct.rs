@@ -7,9 +7,11 @@ use uuid::Uuid;
 
 use super::dead_letters::{READING, REDRIVING};
 use crate::{
-    DeadLetters, Error, Invalid, Message, MessageState,
+    Error, Invalid, Message,
     error::{Context as _, Kind},
     expiry::EXPIRES,
+    lifecycle::MessageState,
+    operator::DeadLetters,
     publish::{Contents, check_json},
     row::{
         headers::{MESSAGE_ID, POSITION},

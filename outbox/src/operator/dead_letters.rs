@@ -11,12 +11,13 @@ use super::{
     sweep::Sweep,
 };
 use crate::{
-    DeadLetter, DeadReason, Discarded, Error, Inspected, MessageState, Outbox,
+    Error, Outbox,
     error::Context as _,
+    lifecycle::MessageState,
     seal::Sealer,
     store::{
-        self, Action, Admin, Cursor, DatabasePool, Entry, Filter, Handle, MessageRow, Page,
-        Signature, Store, Target,
+        self, Action, Admin, Cursor, DatabasePool, DeadLetter, DeadReason, Discarded, Entry,
+        Filter, Handle, Inspected, MessageRow, Page, Signature, Store, Target,
     },
 };
 

@@ -5,9 +5,9 @@ use std::{fmt, sync::Arc};
 use uuid::Uuid;
 
 use crate::{
-    Error, JournalEntry, Outbox,
+    Error, Outbox,
     error::Context as _,
-    store::{self, DatabasePool, Entry, JournalPage, Signature, Store},
+    store::{self, DatabasePool, Entry, JournalEntry, JournalPage, Signature, Store},
 };
 
 /// A query for the journal of operator actions, created by [`Outbox::journal`].

@@ -1,9 +1,9 @@
 //! Creates and updates the tables, and checks that this build can use them.
 
 use crate::{
-    Error, MigrationScript, Outbox,
+    Error, Outbox,
     error::Context as _,
-    store::{self, DatabasePool, TableChange, Uses},
+    store::{self, DatabasePool, MigrationScript, TableChange, Uses},
 };
 
 /// Creates or updates the tables of the default outbox; see [`Outbox::migrate`].

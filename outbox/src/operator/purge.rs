@@ -6,9 +6,9 @@ use futures_util::future::BoxFuture;
 
 use super::bulk::{Bulk, Work};
 use crate::{
-    Error, Outbox, Retention,
+    Error, Outbox,
     error::Context as _,
-    operator::retention::{Purging, Step},
+    operator::retention::{Purging, Retention, Step},
     store::{self, DatabasePool, Entry, Session, Store},
 };
 

@@ -17,13 +17,13 @@ use super::{
     story::outage_of,
 };
 use crate::{
-    Error, LiveRelay, Outbox, Paused, Unavailable,
+    Error, Outbox,
     error::Context as _,
     meter,
     row::route::{Queue, Route},
     store::{
-        self, ALL, DatabasePool, FailingCount, OutboxStatus, RouteCount, SourceStats, Store,
-        pause_of,
+        self, ALL, DatabasePool, FailingCount, LiveRelay, OutboxStatus, Paused, RouteCount,
+        SourceStats, Store, Unavailable, pause_of,
     },
 };
 

@@ -8,7 +8,10 @@ use std::{
 };
 
 use super::{Enlisted, Publishing, Sqlx};
-use crate::{Answering, Dialect, Driver, DriverError, Error};
+use crate::{
+    Error,
+    store::{Answering, Dialect, Driver, DriverError},
+};
 
 /// A blocking version of [`Driver::run`].
 type Run<'t> = dyn FnMut(&str, Option<&str>) -> Result<Vec<String>, DriverError> + 't;

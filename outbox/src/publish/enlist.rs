@@ -3,8 +3,8 @@
 use sqlx::{Connection as _, Pool, Transaction};
 
 use crate::{
-    Dialect, Driver, Error,
-    store::{Foreign, On, Open},
+    Error,
+    store::{Dialect, Driver, Foreign, On, Open},
 };
 
 /// The adapter for sqlx's own transactions, and the default of [`Enlist`]'s parameter.

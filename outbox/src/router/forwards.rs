@@ -8,7 +8,11 @@ use std::{
 };
 
 use super::{AnyEntry, forward::Forward};
-use crate::{Error, Sink, decode::is_json, sink::Exit};
+use crate::{
+    Error,
+    decode::is_json,
+    sink::{Exit, Sink},
+};
 
 /// Maps topics to sinks, for a program that knows its topics only at run time, for example from a configuration file or from
 /// [`Outbox::stats`](crate::Outbox::stats).

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::{Due, Entry, Executor, On, Prepared};
-use crate::{Error, MessageState, error::Context as _};
+use crate::{Error, error::Context as _, lifecycle::MessageState};
 
 /// Identifies the message to change.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Depth, Foreign, Prepared, row::Columns, time::micros};
-use crate::{Error, MessageState, error::Kind, expiry::Expires, meter, row::route::Variant};
+use crate::{
+    Error, error::Kind, expiry::Expires, lifecycle::MessageState, meter, row::route::Variant,
+};
 
 /// A connection on which a publisher's transaction is open.
 #[derive(Debug)]

@@ -10,11 +10,12 @@ use uuid::Uuid;
 
 use super::rigged::{Losses, Only, Rigged};
 use crate::{
-    Counts, Error, Failure, MessageState, Relay,
+    Error, Relay,
     error::Context as _,
-    lifecycle::LONGEST_DELAY,
+    lifecycle::{LONGEST_DELAY, MessageState},
+    relay::Counts,
     row::route::Route,
-    store::{MessageRow, Store, Target, testing::Standing},
+    store::{Failure, MessageRow, Store, Target, testing::Standing},
 };
 
 /// Delivers messages on demand in a test.

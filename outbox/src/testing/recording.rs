@@ -10,12 +10,13 @@ use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use crate::{
-    Error, Outgoing, RelayBuilder, Sink,
+    Error,
     error::Kind,
     event::{OwnedMessages, Stored},
     handler::AnyState,
+    relay::RelayBuilder,
     router::{AnyEntry, Callee, Work},
-    sink::Exit,
+    sink::{Exit, Outgoing, Sink},
 };
 
 /// Records and acknowledges every message that a relay would have sent to its sinks; see [`RelayBuilder::record_forwards`].

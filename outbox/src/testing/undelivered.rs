@@ -9,10 +9,10 @@ use std::{
 use uuid::Uuid;
 
 use crate::{
-    Enlist, Enlisted, Error, Message, Outbox, Publishing,
+    Error, Message, Outbox,
     error::Kind,
     event::{OwnedMessages, Stored},
-    publish::answered,
+    publish::{Enlist, Enlisted, Publishing, answered},
     row::route::Variant,
     seal,
     store::testing::{READING, Waiting, waiting},

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{Relay, Router, Sink};
+use outbox::{Relay, Router, sink::Sink};
 use outbox_benches::{
     processors::{Processors, cpu_time, cpu_time_of_all, postmaster},
     table::{Figures, number, print},

@@ -1,6 +1,6 @@
 //! Changes to dead letters that are selected by id.
 
-use outbox::DeadLetter;
+use outbox::operator::DeadLetter;
 use uuid::Uuid;
 
 use super::{letters, not_dead};

@@ -1,6 +1,6 @@
 //! The JSON form of a dead letter, and the displayed form of its topic.
 
-use outbox::{DeadLetter, Failure as Attempt};
+use outbox::operator::{DeadLetter, Failure as Attempt};
 use serde_json::{Value, json};
 
 use crate::show::{cut, time};

@@ -1,6 +1,6 @@
 //! `outbox dead list`.
 
-use outbox::Discarded;
+use outbox::operator::Discarded;
 use serde_json::{Value, json};
 
 use super::{chosen, letter, letters, none, not_dead};

@@ -1,6 +1,6 @@
 //! `outbox dead reasons`: counts dead letters by their last error.
 
-use outbox::{DeadLetters, DeadReason};
+use outbox::operator::{DeadLetters, DeadReason};
 use serde_json::{Value, json};
 
 use super::{chosen, letter, none};

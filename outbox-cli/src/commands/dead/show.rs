@@ -1,6 +1,6 @@
 //! `outbox dead show`.
 
-use outbox::DeadLetter;
+use outbox::operator::DeadLetter;
 
 use super::{
     super::story::{add_contents, errors, said},

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use outbox::{
-    Paused, RouteStats, Stats,
-    operator::{Problem, TopicStatus},
-};
+use outbox::operator::{Paused, Problem, RouteStats, Stats, TopicStatus};
 
 use crate::{
     commands::topics::{includes, paused_subscribers},

@@ -5,7 +5,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use outbox::{RouteStats, Stats, operator::SourceStats};
+use outbox::operator::{RouteStats, SourceStats, Stats};
 
 use crate::show::steers;
 

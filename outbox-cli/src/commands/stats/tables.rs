@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox::{LiveRelay, RouteStats, Stats};
+use outbox::operator::{LiveRelay, RouteStats, Stats};
 
 use super::causes::{Hint, hints, problems};
 use crate::{

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use outbox::{Forwards, sink::Forward, source::UNROUTED};
+use outbox::{
+    sink::{Forward, Forwards},
+    source::UNROUTED,
+};
 use serde::Deserialize;
 use toml::{
     Spanned,

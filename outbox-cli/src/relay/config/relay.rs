@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use outbox::Retention;
+use outbox::relay::Retention;
 use serde::Deserialize;
 
 use super::values::{Backoff, Time};

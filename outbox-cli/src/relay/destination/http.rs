@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use outbox::{HandlerError, Outgoing};
+use outbox::{HandlerError, sink::Outgoing};
 use outbox_http::{Http, StatusAction};
 use reqwest::{ClientBuilder, Method, Url, redirect::Policy};
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! `[kafka.NAME]`.
 
 use futures_util::future::BoxFuture;
-use outbox::{HandlerError, Outgoing};
+use outbox::{HandlerError, sink::Outgoing};
 use outbox_kafka::{InvalidConfig, Kafka};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel};
 use serde::Deserialize;

@@ -30,7 +30,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, Sink},
+};
 use toml::{Spanned, de::DeValue};
 
 use super::{config::Wrong, schemas::Schemas};

@@ -3,7 +3,10 @@
 use std::{pin::pin, time::Duration};
 
 use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, ServerAddr, connection::State};
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, Sink},
+};
 use outbox_nats::Nats;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;

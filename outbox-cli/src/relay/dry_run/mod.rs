@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use outbox::{HandlerError, Sink as _};
+use outbox::{HandlerError, sink::Sink as _};
 use tokio::net::{TcpListener, lookup_host};
 
 use super::{

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use outbox::{RouteStats, Stats, source::UNROUTED};
+use outbox::{
+    operator::{RouteStats, Stats},
+    source::UNROUTED,
+};
 
 use crate::{
     failure::Failure,

@@ -1,8 +1,8 @@
 //! The actions on selected messages: the permission that each needs, and its texts.
 
 use outbox::{
-    Error, Outbox, Story,
-    operator::{MessageAction, Obstacle},
+    Error, Outbox,
+    operator::{MessageAction, Obstacle, Story},
 };
 use uuid::Uuid;
 

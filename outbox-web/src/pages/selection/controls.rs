@@ -1,7 +1,7 @@
 //! The checkboxes and buttons with which other pages start an action.
 
 use maud::{Markup, html};
-use outbox::Story;
+use outbox::operator::Story;
 use uuid::Uuid;
 
 use super::action::Action;

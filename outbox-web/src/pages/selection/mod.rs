@@ -7,7 +7,10 @@ use std::{collections::HashMap, sync::Arc};
 
 use axum::{Extension, extract::State, http::StatusCode};
 use maud::{Markup, html};
-use outbox::{Outbox, Standing, Story};
+use outbox::{
+    Outbox,
+    operator::{Standing, Story},
+};
 use uuid::Uuid;
 
 use self::controls::heading;

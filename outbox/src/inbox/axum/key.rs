@@ -2,7 +2,7 @@
 
 use axum_0_8::http::HeaderMap;
 
-use crate::{MessageId, inbox::spellings::Spellings};
+use crate::inbox::{MessageId, spellings::Spellings};
 
 pub(super) const HEADER: &str = "idempotency-key";
 

@@ -22,9 +22,9 @@ use super::{
     spellings::Spellings,
 };
 use crate::{
-    Enlist as _, Error,
+    Error,
     error::Context as _,
-    publish::{EnlistedDatabase, answered, guarded::Guarded},
+    publish::{Enlist as _, EnlistedDatabase, answered, guarded::Guarded},
     store::{self, Handled},
 };
 

@@ -14,8 +14,9 @@ pub use self::{
 };
 use super::{journal::told, story::stories};
 use crate::{
-    Error, Outbox, Story,
+    Error, Outbox,
     error::Context as _,
+    operator::Story,
     row::route::Queue,
     store::{self, DatabasePool, Entry, Signature, Store, WaitingChange},
 };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use uuid::Uuid;
 
 use super::{Messages, queue_named, stories};
-use crate::{Error, Story, error::Context as _, store::Criteria};
+use crate::{Error, error::Context as _, operator::Story, store::Criteria};
 
 /// The criteria and the time limit of a search by [`Messages::scan`].
 #[derive(Debug, Clone)]

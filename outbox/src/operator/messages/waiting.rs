@@ -4,8 +4,9 @@ use std::{fmt, str::FromStr};
 
 use super::{Messages, queue_named, stories};
 use crate::{
-    Error, Story,
+    Error,
     error::Context as _,
+    operator::Story,
     store::{DbTime, WaitingPosition},
 };
 

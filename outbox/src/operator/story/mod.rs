@@ -16,11 +16,14 @@ pub use self::{
 };
 use super::amend::MessageRef;
 use crate::{
-    Contents, DeadLetter, Discarded, Error, Failure, Outbox,
+    Error, Outbox,
     cause::{CAUSATION_ID, CORRELATION_ID},
     error::Context as _,
     row::route::Queue,
-    store::{self, Admin, DatabasePool, Entry, MessageRow, Signature, Store, Target},
+    store::{
+        self, Admin, Contents, DatabasePool, DeadLetter, Discarded, Entry, Failure, MessageRow,
+        Signature, Store, Target,
+    },
 };
 
 /// The history and current status of one message, in any state. Returned by [`Outbox::story`].

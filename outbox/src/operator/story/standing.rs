@@ -6,10 +6,14 @@ use uuid::Uuid;
 
 use super::{PATIENCE, READING};
 use crate::{
-    Error, LiveRelay, MessageState, Paused, Unavailable,
+    Error,
     error::Context as _,
+    lifecycle::MessageState,
     row::{lane::LaneKey, postponed::POSTPONED, route::Queue},
-    store::{ALIVE, Earlier, FirstInQueue, KeyQueue, MessageRow, Session, Store, pause_of},
+    store::{
+        ALIVE, Earlier, FirstInQueue, KeyQueue, LiveRelay, MessageRow, Paused, Session, Store,
+        Unavailable, pause_of,
+    },
 };
 
 /// A message's current status and the reason for it. `Display` prints a one-line description that omits the times.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{outboxes::List, service_file::ServiceFile};
-use crate::{Error, Retention, handler::Hooks, lifecycle::Retry};
+use crate::{Error, handler::Hooks, lifecycle::Retry, operator::retention::Retention};
 
 /// The settings of a relay. The methods of `RelayBuilder` document them.
 #[derive(Debug, Clone)]

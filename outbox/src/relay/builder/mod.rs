@@ -23,9 +23,11 @@ use super::{
     support::error_text::ErrorTexts,
 };
 use crate::{
-    Error, Forwards, Outbox, Retention, Router, Sink,
+    Error, Outbox, Router,
     handler::{AnyState, Module, PoolDemand},
-    router::AnyEntry,
+    operator::retention::Retention,
+    router::{AnyEntry, forwards::Forwards},
+    sink::Sink,
     store::{DatabasePool, ListenerAddress},
 };
 

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, fmt, panic::AssertUnwindSafe, sync::Arc, time::
 use futures_util::{FutureExt as _, future::BoxFuture};
 
 use crate::{
-    Error, RelayBuilder,
+    Error,
+    relay::RelayBuilder,
     store::{Table, connect_briefly},
 };
 

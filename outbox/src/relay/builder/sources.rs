@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    Error, Outbox, RelayBuilder,
+    Error, Outbox,
     handler::AnyState,
-    relay::status::sources::Shared,
+    relay::{RelayBuilder, status::sources::Shared},
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
     row::lane::Order,
     source::{

@@ -29,9 +29,10 @@ use super::{
     arrival::{Arrival, POLLS_FOR_OTHERS},
 };
 use crate::{
-    Counts, DatabasePool, Error, Health, Origin,
+    DatabasePool, Error,
+    handler::origin::Origin,
     relay::{
-        Common, Mode, Run, Setup,
+        Common, Counts, Health, Mode, Run, Setup,
         connection::{SharedSessions, within},
         deliver::settle,
         status::health::Operation,

@@ -25,7 +25,8 @@ use super::{
     support::{locked, spawn_tracked},
 };
 use crate::{
-    Error, Origin,
+    Error,
+    handler::origin::Origin,
     row::route::{Queue, Route, Variant},
     store::Wanted,
 };

@@ -14,7 +14,8 @@ use super::{
     member::{Database, Member, Reason},
 };
 use crate::{
-    Error, Origin,
+    Error,
+    handler::origin::Origin,
     relay::{
         Mode,
         builder::outboxes::{OtherDatabase, Tables},

@@ -9,11 +9,11 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    Error, Outbox, Unavailable,
+    Error, Outbox,
     config::check_environment,
     relay::connection::{Connection, with_session},
     row::route::Route,
-    store::{Entry, Signature},
+    store::{Entry, Signature, Unavailable},
 };
 
 /// How often a relay checks that the tables still belong to its environment.

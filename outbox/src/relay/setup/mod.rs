@@ -25,8 +25,8 @@ use super::{
     support::error_text::ErrorTexts,
 };
 use crate::{
-    Origin, Outbox,
-    handler::{AnyState, PoolDemand},
+    Outbox,
+    handler::{AnyState, PoolDemand, origin::Origin},
     row::route::Route,
     store::{Handle, ListenerFactory, Store},
 };

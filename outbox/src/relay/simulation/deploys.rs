@@ -17,8 +17,7 @@ use super::{
     service::{FEATURES, ORDERED, PLAIN, VERSIONED},
 };
 use crate::{
-    Health,
-    relay::{Mode, support::locked},
+    relay::{Health, Mode, support::locked},
     row::{lane::LaneKey, route::Queue},
 };
 

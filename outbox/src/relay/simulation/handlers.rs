@@ -12,8 +12,7 @@ use super::{
     service::{DOOR, ORDERED, PLAIN, Topic},
 };
 use crate::{
-    Health,
-    relay::support::locked,
+    relay::{Health, support::locked},
     row::{
         lane::{LANES, LaneKey},
         route::Queue,

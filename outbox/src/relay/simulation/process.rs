@@ -15,8 +15,8 @@ use super::{
     service::{FEATURES, NEWER_BUILD, OLDER_BUILD, ORDERED, PLAIN, Service, Topic},
 };
 use crate::{
-    Counts, Error, Outbox, Relay,
-    relay::{Common, Mode, Run, Setup, builder::config::Config, support::locked},
+    Error, Outbox, Relay,
+    relay::{Common, Counts, Mode, Run, Setup, builder::config::Config, support::locked},
     store::{
         DbTime,
         memory::{MemoryStore, Table},

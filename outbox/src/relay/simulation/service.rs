@@ -12,7 +12,10 @@ use super::{
     millis,
 };
 use crate::{
-    Batch, Delivery, HandlerError, Outgoing, Router, Sink, State, relay::support::locked,
+    Delivery, HandlerError, Router, State,
+    handler::Batch,
+    relay::support::locked,
+    sink::{Outgoing, Sink},
     store::memory::MemoryStore,
 };
 

@@ -8,7 +8,7 @@ use std::{
 
 use uuid::Uuid;
 
-use crate::Origin;
+use crate::handler::origin::Origin;
 
 /// A message that this relay has just dead-lettered; see
 /// [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter).

@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::failing::FailingState;
-use crate::{Unavailable, meter};
+use crate::{meter, store::Unavailable};
 
 /// The health of a relay. See [`Relay::health`](crate::Relay::health).
 #[derive(Debug, Clone, PartialEq, Eq)]

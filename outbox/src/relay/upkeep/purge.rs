@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Error, Retention,
-    operator::retention::{CHUNK, INBOX, Purging, rest},
+    Error,
+    operator::retention::{CHUNK, INBOX, Purging, Retention, rest},
     relay::{
         Run,
         connection::{Connection, with_session},

@@ -2,9 +2,10 @@
 
 use super::{ConstString, EntryInfo, same, variants::find};
 use crate::{
-    Router, Sink,
+    Router,
     event::{Probe, Types},
     router::{AnyEntry, Callee, Work},
+    sink::Sink,
     source::{Source, entry::AnyReception},
 };
 

@@ -11,10 +11,12 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
-    Failure, MessageState,
+    lifecycle::MessageState,
     row::route::{Queue, Route},
     seal,
-    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, KeyQueue, Target, row::Columns},
+    store::{
+        Cursor, DbTime, DeadLetter, Dialect, Discarded, Failure, KeyQueue, Target, row::Columns,
+    },
 };
 
 const SQL: &File = sql_file!("story");

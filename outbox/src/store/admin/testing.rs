@@ -9,9 +9,9 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    Error, MessageState,
+    Error,
     error::Context as _,
-    lifecycle::Retry,
+    lifecycle::{MessageState, Retry},
     row::route::Route,
     store::{
         Claim, MessageRow, On, Prepared, Reclaimed, Settlement, Verdict, by_text, row::Columns,

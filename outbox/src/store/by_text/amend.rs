@@ -11,7 +11,7 @@ use super::{
     super::{Amended, Amendment, Dialect, On, Prepared, Target, Written},
     dedup_keys, due_of, read, transaction,
 };
-use crate::{Error, MessageState, row::route::Queue};
+use crate::{Error, lifecycle::MessageState, row::route::Queue};
 
 pub(crate) async fn amend(
     outbox: &Prepared,

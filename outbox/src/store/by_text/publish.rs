@@ -13,7 +13,7 @@ use super::{
     },
     dedup_keys, read, transaction, unreadable,
 };
-use crate::{Error, MessageState, error::Kind};
+use crate::{Error, error::Kind, lifecycle::MessageState};
 
 const PUBLISHING: &str = "publishing";
 

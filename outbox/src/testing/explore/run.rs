@@ -12,8 +12,9 @@ use uuid::Uuid;
 
 use super::plan::Schedule;
 use crate::{
-    Error, MessageState, Relay,
+    Error, Relay,
     error::Context as _,
+    lifecycle::MessageState,
     operator::Paused,
     relay::Receiver,
     row::{postponed::POSTPONED, route::Queue},
