@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Counts, Failing, Health,
+    Counts, Failing, Health, SourceStatus,
     builder::sources::Plan,
     status::{counts::Counters, health::HealthState},
     support::joined,
@@ -64,6 +64,12 @@ impl RelayHandle {
     #[must_use]
     pub fn failing(&self) -> Vec<Failing> {
         self.health_state.handlers.failing()
+    }
+
+    /// See [`Relay::sources`](crate::Relay::sources).
+    #[must_use]
+    pub fn sources(&self) -> Vec<SourceStatus> {
+        self.sources.iter().map(|plan| plan.status.get()).collect()
     }
 
     /// Returns the relay's counts so far.

@@ -2,10 +2,7 @@
 //!
 //! Start with [`Relay::builder`]. [Run relays](crate::docs::running_relays) explains how to deploy one.
 
-// A `Run` has several tasks, and `run` starts and stops them all. `claim` fetches rows. `deliver` runs their handlers,
-// renews their leases and records their outcomes. `ordered` claims and delivers the messages of ordered topics, and `fan_out` gives
-// each subscriber its copy. `wake` signals the claiming task when there may be new rows, `receive` stores the records of
-// sources, and `upkeep` purges old rows.
+// The folders form three layers, and imports only point down. ARCHITECTURE.md describes them.
 
 mod builder;
 mod handle;
@@ -37,7 +34,11 @@ mod scheduler;
 #[cfg(feature = "_relay")]
 mod setup;
 #[cfg(feature = "_relay")]
-mod traffic;
+mod start;
+#[cfg(feature = "_relay")]
+mod state;
+#[cfg(feature = "_relay")]
+mod task;
 #[cfg(feature = "_relay")]
 mod upkeep;
 #[cfg(feature = "_relay")]
@@ -56,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 #[cfg(feature = "testing")]
 pub(crate) use self::testing::deliver_one::Receiver;
 #[cfg(not(feature = "_relay"))]
-use self::without_database::{Common, Setup, spawn};
+use self::without_database::{Common, Setup, assemble, dry_run, spawn};
 use self::{
     builder::AnyBuilder,
     status::counts::Counters,
@@ -80,8 +81,9 @@ pub use self::{
 };
 #[cfg(feature = "_relay")]
 use self::{
-    run::{Common, Run, spawn},
+    run::Common,
     setup::Setup,
+    start::{assemble, dry_run, spawn},
 };
 use crate::Error;
 pub use crate::{
@@ -265,6 +267,18 @@ impl Drop for WarnIfDropped {
                  use `relay.spawn()` instead of `select!`, and call `shutdown().await` before `main` returns"
             );
         }
+    }
+}
+
+impl<S> Relay<S> {
+    /// Returns the state and the lag of each [source](crate::docs::receiving), sorted by name. Does not access the database.
+    #[must_use]
+    pub fn sources(&self) -> Vec<SourceStatus> {
+        self.setup
+            .sources
+            .iter()
+            .map(|plan| plan.status.get())
+            .collect()
     }
 }
 

@@ -42,14 +42,15 @@ impl Common {
     }
 }
 
-impl AnyBuilder {
-    pub(super) fn assemble(self, _: AnyState) -> BoxFuture<'static, Result<Relay, Error>> {
-        self.pool.handle().unreachable()
-    }
+pub(super) fn assemble(
+    builder: AnyBuilder,
+    _: AnyState,
+) -> BoxFuture<'static, Result<Relay, Error>> {
+    builder.pool.handle().unreachable()
+}
 
-    pub(super) fn dry_run(self, _: AnyState) -> BoxFuture<'static, Result<(), Error>> {
-        self.pool.handle().unreachable()
-    }
+pub(super) fn dry_run(builder: AnyBuilder, _: AnyState) -> BoxFuture<'static, Result<(), Error>> {
+    builder.pool.handle().unreachable()
 }
 
 pub(super) fn spawn(

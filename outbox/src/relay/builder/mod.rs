@@ -562,7 +562,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     {
         let (builder, state) = self.erased();
         Box::pin(async {
-            let Relay { setup, many, .. } = builder.assemble(state).await?;
+            let Relay { setup, many, .. } = super::assemble(builder, state).await?;
             Ok(Relay {
                 setup,
                 many,
@@ -582,7 +582,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         G: StateOf<S>,
     {
         let (builder, state) = self.erased();
-        builder.dry_run(state)
+        super::dry_run(builder, state)
     }
 
     pub(super) fn erased(self) -> (AnyBuilder, AnyState)

@@ -1,26 +1,25 @@
 //! The statements of the claiming task (probe, claim and reclaim), and the handling of their results.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Claimant, Claimer, Found, Room, Step, parallel::WORTH_SPLITTING, unprobed::LastProbe};
+use super::{Claimer, parallel::WORTH_SPLITTING, unprobed::LastProbe};
 use crate::{
     Error,
     relay::{
-        Mode, Run,
+        Mode,
         connection::with_session,
-        deliver::{
-            dispatch::{self, Handling},
-            workers::Workers,
+        scheduler::{
+            capacity::{MIN_SHARE, Room},
+            isolation::Claimant,
+            memory::Reservation,
+            round_robin::Found,
+            turns::SECOND_LOOK,
         },
-        run::activity::Task,
-        scheduler::{capacity::MIN_SHARE, memory::Reservation, turns::SECOND_LOOK},
         status::counts::add,
+        task::polling::Step,
     },
     store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };
@@ -31,7 +30,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 impl Claimer<'_> {
     /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
-        self.has_seen_all = self.watermarks.are_reset() && self.run.in_flight.is_empty();
+        self.has_seen_all = self.watermarks.are_reset() && self.admission.in_flight.is_empty();
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         let keeps_next = self.keeps_next();
         self.round_begins();
@@ -64,14 +63,13 @@ impl Claimer<'_> {
                 let mut probe = probe?;
                 if probed.len() > routes.len() {
                     let is_answered =
-                        !self.follows_crash(&probe) && !self.run.peers.turns().answers(None);
+                        !self.follows_crash(&probe) && !self.admission.peers.turns().answers(None);
                     let age = if is_answered {
                         self.head_start()
                     } else {
                         Duration::ZERO
                     };
-                    self.run
-                        .wake
+                    self.wake
                         .probed_for_fan_out(probe.split_off_fan_out(routes.len(), age));
                 }
                 self.all_seen();
@@ -105,7 +103,7 @@ impl Claimer<'_> {
         }
         self.round.begin(&probe);
         if self.round.is_over() {
-            self.run.scheduler.round_ended(Claimant::Unordered);
+            self.admission.permits.round_ended(Claimant::Unordered);
         }
         let next = [probe.next, self.round.back_off_ends()]
             .into_iter()
@@ -141,13 +139,13 @@ impl Claimer<'_> {
             .leased
             .iter()
             .any(|(_, deadline)| *deadline <= probe.now)
-            && self.run.scheduler.is_starting()
+            && self.admission.permits.is_starting()
     }
 
     /// Ignores the routes whose rows are so new that another relay is about to claim them. Otherwise each poll under load would find some,
     /// and would be followed by further probes and claims.
     fn leave_to_peers(&self, probe: &mut Probe) {
-        let (turns, now) = (self.run.peers.turns(), probe.now);
+        let (turns, now) = (self.admission.peers.turns(), probe.now);
         let new_since = probe.now.minus(self.head_start());
         let is_left = |(route, due_at): &mut (usize, _)| {
             *due_at > new_since && turns.leaves(*route, *due_at, now)
@@ -213,9 +211,9 @@ impl Claimer<'_> {
         let probe_is_fresh = self.probed_at.elapsed() < self.run.setup.config.poll_interval
             && !self.full_scan_in().is_zero();
         if full
-            && self.run.has_single_route()
+            && self.has_single_route()
             && probe_is_fresh
-            && !self.run.scheduler.is_waiting(Claimant::Unordered)
+            && !self.admission.permits.is_waiting(Claimant::Unordered)
         {
             // A single route competes with no other, so the relay claims again without a probe. It then needs probes only to find
             // expired leases.
@@ -239,7 +237,7 @@ impl Claimer<'_> {
         room: &Room,
         alone: bool,
     ) -> Result<usize, Error> {
-        if self.run.renews_late.load(Ordering::Relaxed) {
+        if self.admission.in_flight.renews_late.load(Ordering::Relaxed) {
             // Renewals are overdue, so the relay would reclaim rows that its own handlers are still running.
             return Ok(0);
         }
@@ -260,7 +258,7 @@ impl Claimer<'_> {
         limit: usize,
         claims: usize,
     ) -> (Claim, Reservation) {
-        let reserved = self.run.budgets[route].reserve(claims);
+        let reserved = self.admission.budgets[route].reserve(claims);
         let limit = limit.min(reserved.rows);
         let claim = Claim {
             bytes: reserved.bytes,
@@ -296,14 +294,17 @@ impl Claimer<'_> {
         } = reclaimed;
         for (id, reason) in &dead {
             let topic = self.run.setup.served[route].display_name;
-            self.run.dead_lettered(*id, topic, reason);
+            self.starter
+                .deliveries
+                .reporter
+                .dead_lettered(*id, topic, reason);
         }
         add(&self.run.counters.dead, dead.len());
         let started = self.start(route, rows, filling, claim, sent);
         if alone {
-            self.run.isolated_run_started();
+            self.admission.permits.isolated_run_started();
         } else if waiting {
-            self.run.scheduler.found_suspect(Claimant::Unordered);
+            self.admission.permits.found_suspect(Claimant::Unordered);
         }
         started + dead.len()
     }
@@ -317,35 +318,9 @@ impl Claimer<'_> {
         sent: Instant,
     ) -> usize {
         if !rows.is_empty() {
-            let is_notified = self.unprobed.is_notified || self.run.wake.claims.is_notified();
+            let is_notified = self.unprobed.is_notified || self.wake.claims.is_notified();
             self.cooldown.claimed(Instant::now(), is_notified);
         }
-        self.run
-            .start_claimed(route, &self.handlings[route], rows, filling, claim, sent)
-    }
-}
-
-impl Run {
-    /// Starts delivering the rows of a claim, and returns their number.
-    pub(super) fn start_claimed(
-        self: &Arc<Self>,
-        route: usize,
-        handlings: &Arc<Workers<Handling>>,
-        rows: Vec<Claimed>,
-        filling: usize,
-        claim: &Claim,
-        sent: Instant,
-    ) -> usize {
-        let claimed = rows.len();
-        if claimed > 0 {
-            self.activity.claimed(Task::Claiming);
-            self.note_claim_size(claimed);
-            self.budgets[route].claimed(rows.iter().map(Claimed::bytes), claim.bytes);
-            self.setup.served[route].limiter.demand.end_wait();
-            add(&self.counters.claimed, claimed);
-            self.wake.claimed(&rows);
-            dispatch::spawn(self, route, handlings, rows, filling, claim.token, sent);
-        }
-        claimed
+        self.starter.start(route, rows, filling, claim, sent)
     }
 }

@@ -1,38 +1,39 @@
 //! The claiming task. It finds the routes that have rows to claim, and claims from them in rotation.
 
 mod fetch;
+mod held_back;
 mod one_by_one;
 mod parallel;
 mod paused;
+mod start;
 mod together;
 mod unprobed;
-pub(super) mod watermarks;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use self::{one_by_one::Refused, paused::PausedRoutes, unprobed::Unprobed, watermarks::Watermarks};
+use self::{
+    held_back::freed, one_by_one::Refused, paused::PausedRoutes, start::Starter, unprobed::Unprobed,
+};
 use super::{
-    Mode, Run,
+    Mode,
     connection::Connection,
-    deliver::{dispatch::Handling, workers::Workers},
-    run::{
-        activity::Task,
-        polling::{Idled, Poller, Step},
-    },
+    deliver::Deliveries,
     scheduler::{
-        Claimant, Request,
         backlogs::Backlogs,
         backoff::random,
         capacity::{CLAIM_BATCH, Room},
         cooldown::{Cooldown, claim_cooldown},
+        isolation::{Claimant, Request},
         prefetch::{AdaptivePrefetch, TARGET_BUFFER},
         round_robin::{Found, Round},
+        watermarks::Watermarks,
     },
+    state::{activity::Task, admission::Admission, context::RunContext, wake::Wake},
     status::health::Operation,
-    wake::{
-        poll::{freed, idle},
+    task::{
+        polling::{self, Idled, Poller, Step, before_claims},
         watch::Watch,
     },
 };
@@ -42,7 +43,12 @@ use crate::{
 };
 
 /// Claims until the relay is stopped. In a drain, returns when nothing is left to claim.
-pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
+pub(super) async fn run(
+    run: &RunContext,
+    admission: &Admission,
+    wake: &Wake,
+    deliveries: &Arc<Deliveries>,
+) -> Result<(), Error> {
     let config = &run.setup.config;
     if run.setup.routes.is_empty() {
         // All of the relay's topics are ordered, and the task in `ordered` claims those.
@@ -52,10 +58,14 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
         }
         return Ok(());
     }
+    let starter = Starter::new(wake, admission, deliveries);
     let mut claimer = Claimer {
         run,
+        admission,
+        wake,
+        starter: &starter,
         connection: run.connection(config.store_timeout).reporting_moves(),
-        watch: Watch::new(run),
+        watch: Watch::new(&run.setup, wake),
         has_large_backlog: false,
         apart_until: Instant::now(),
         round: Round::new(run.setup.one_of_many.is_some()),
@@ -75,30 +85,27 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
                 })
                 .collect::<Vec<_>>(),
         },
-        handlings: run
-            .setup
-            .served
-            .iter()
-            .map(|_| Workers::new(&run.deliveries))
-            .collect(),
         cutoff: None,
-        cooldown: Cooldown::of(&run.setup, claim_cooldown(run.setup.routes().len())),
+        cooldown: run.setup.cooldown(claim_cooldown(run.setup.routes().len())),
         backlogs: Backlogs::default(),
         unprobed: Unprobed::default(),
         paused: PausedRoutes::default(),
         held_back: Vec::new(),
         refused: Refused::default(),
     };
-    let result = run.poll(&mut claimer, &run.stop).await;
+    let result = polling::poll(run, &mut claimer, &run.stop).await;
     claimer.connection.close().await;
 
     result
 }
 
 struct Claimer<'a> {
-    run: &'a Arc<Run>,
+    run: &'a RunContext,
+    admission: &'a Admission,
+    wake: &'a Wake,
+    starter: &'a Starter<'a>,
     connection: Connection,
-    watch: Watch,
+    watch: Watch<'a>,
     /// The previous claim was large, and left rows behind.
     has_large_backlog: bool,
     /// After a claim from several routes has failed, each route gets its own claims until this time.
@@ -113,8 +120,6 @@ struct Claimer<'a> {
     max_rows: usize,
     /// The prefetch of each route. Empty if the builder set a fixed prefetch.
     prefetch: Vec<AdaptivePrefetch>,
-    /// For each route, the claimed rows that are queued for its handler.
-    handlings: Vec<Arc<Workers<Handling>>>,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     cooldown: Cooldown,
@@ -127,13 +132,6 @@ struct Claimer<'a> {
     refused: Refused,
 }
 
-impl Run {
-    /// Whether the relay can claim without probing first. It can if it has a single route, and that route has no `linger`.
-    fn has_single_route(&self) -> bool {
-        self.setup.routes().len() == 1 && self.setup.served[0].linger.is_zero()
-    }
-}
-
 impl Poller for Claimer<'_> {
     const TASK: Task = Task::Claiming;
     const OPERATION: Operation = Operation::Claiming;
@@ -142,14 +140,14 @@ impl Poller for Claimer<'_> {
         let run = self.run;
         if self.round.is_over() {
             self.cool_down().await;
-        } else if run.has_single_route()
+        } else if self.has_single_route()
             && run.setup.config.prefetch.is_none()
             && run.setup.served[0].limiter.waiting() > 0
         {
             // The previous claim's rows are about to start. Holding the route back meanwhile would cost two probes.
             let started = tokio::time::timeout(
                 TARGET_BUFFER.min(run.setup.config.poll_interval),
-                freed(run, &[0]),
+                freed(self.admission, &[0]),
             );
             run.stop.run_until_cancelled(started).await;
         }
@@ -159,7 +157,7 @@ impl Poller for Claimer<'_> {
         } else if self.has_room() {
             self.probe_or_claim().await
         } else {
-            let freed = run.in_flight.left(|| !self.has_room());
+            let freed = self.admission.in_flight.left(|| !self.has_room());
             run.stop.run_until_cancelled(freed).await;
             Ok(Step::Again)
         }
@@ -169,13 +167,16 @@ impl Poller for Claimer<'_> {
         let run = self.run;
         if run.mode == Mode::Serve || self.is_held_back() {
             self.wait_for_rows(next).await;
-        } else if run.in_flight.is_empty() {
+        } else if self.admission.in_flight.is_empty() {
             if self.has_seen_all || !run.has_released() {
                 return ControlFlow::Break(self.refused.take_error().map_or(Ok(()), Err));
             }
             self.watermarks.reset();
         } else {
-            let left = run.in_flight.left(|| !run.in_flight.is_empty());
+            let left = self
+                .admission
+                .in_flight
+                .left(|| !self.admission.in_flight.is_empty());
             let _ = run.stop.run_until_cancelled(left).await;
         }
         ControlFlow::Continue(())
@@ -184,7 +185,7 @@ impl Poller for Claimer<'_> {
     fn recover(&mut self, error: &Error) {
         self.has_large_backlog = false;
         self.round.clear();
-        self.run.scheduler.round_ended(Claimant::Unordered);
+        self.admission.permits.round_ended(Claimant::Unordered);
         self.unprobed.require_probe();
         self.watermarks.reset();
         if error.is_timeout() {
@@ -199,17 +200,22 @@ impl Claimer<'_> {
         self.run.setup.health_state.note(operation, result);
     }
 
+    /// Whether the relay can claim without probing first. It can if it has a single route, and that route has no `linger`.
+    fn has_single_route(&self) -> bool {
+        self.run.setup.routes().len() == 1 && self.run.setup.served[0].linger.is_zero()
+    }
+
     fn claiming_topic(&self, route: usize) -> Operation {
         Operation::ClaimingTopic(self.run.setup.served[route].name)
     }
 
     /// Whether rows are waiting for a handler's limits or for an isolated run.
     fn is_held_back(&self) -> bool {
-        !self.held_back.is_empty() || self.run.scheduler.is_waiting(Claimant::Unordered)
+        !self.held_back.is_empty() || self.admission.permits.is_waiting(Claimant::Unordered)
     }
 
     fn has_room(&self) -> bool {
-        let (in_flight, is_idle) = (&self.run.in_flight, self.run.slots.are_idle());
+        let (in_flight, is_idle) = (&self.admission.in_flight, self.admission.slots.are_idle());
         in_flight
             .capacity()
             .has_room(in_flight.unordered(), is_idle)
@@ -218,7 +224,7 @@ impl Claimer<'_> {
     /// Due routes divide the free capacity among themselves, but a reclaim may use all of it.
     fn room(&mut self, found: Found, allowance: usize, due_routes: usize) -> Room {
         let (capacity, limiter) = (
-            self.run.in_flight.capacity(),
+            self.admission.in_flight.capacity(),
             &self.run.setup.served[found.route()].limiter,
         );
         let (filling, routes) = match (found, self.prefetch.get_mut(found.route())) {
@@ -230,7 +236,12 @@ impl Claimer<'_> {
                 (limiter.filling(rows), due_routes)
             }
         };
-        capacity.for_route(filling, self.run.in_flight.unordered(), routes, allowance)
+        capacity.for_route(
+            filling,
+            self.admission.in_flight.unordered(),
+            routes,
+            allowance,
+        )
     }
 
     /// Runs one probe or one claim.
@@ -245,23 +256,28 @@ impl Claimer<'_> {
             None => return Ok(Step::Again),
         }
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
-        self.run.before_claims(connection, cutoff).await?;
+        before_claims(self.run, connection, cutoff).await?;
         if self.claim_together().await? {
             return Ok(self.turn_ends().worked());
         }
         let Some(found) = self.round.next() else {
             return self.probe().await;
         };
-        let allowance = self.run.allowance(found.route());
+        let allowance = self.admission.allowance(found.route());
         if allowance == 0 {
             let served = &self.run.setup.served[found.route()];
             let is_unavailable = served.availability.is_unavailable()
-                || self.run.peers.step_back(found.route()).waits().is_some();
+                || self
+                    .admission
+                    .peers
+                    .step_back(found.route())
+                    .waits()
+                    .is_some();
             if self.run.mode == Mode::Serve || !is_unavailable || self.run.awaits_trial(served) {
                 self.held_back.push(found.route());
             }
             if !is_unavailable {
-                self.run.slots.wait_for_turn(&served.limiter);
+                self.admission.slots.wait_for_turn(&served.limiter);
                 self.cooldown.left_behind();
             }
             return Ok(self.turn_ends());
@@ -270,7 +286,7 @@ impl Claimer<'_> {
             Found::Due(_) => Request::Due,
             Found::Expired(_) => Request::Expired,
         };
-        let Some(permit) = self.run.permit(Claimant::Unordered, request) else {
+        let Some(permit) = self.admission.permits.ask(Claimant::Unordered, request) else {
             self.unprobed.require_probe();
             return Ok(self.turn_ends());
         };
@@ -329,7 +345,7 @@ impl Claimer<'_> {
     /// Returns the next step after a route has had its turn in the round.
     fn turn_ends(&mut self) -> Step {
         if self.round.is_over() {
-            self.run.scheduler.round_ended(Claimant::Unordered);
+            self.admission.permits.round_ended(Claimant::Unordered);
         }
         if self.unprobed.is_current && self.round.is_over() {
             self.unprobed.is_current = false;
@@ -345,7 +361,7 @@ impl Claimer<'_> {
         }
     }
 
-    /// Waits until the next row is due, the next poll is due, or a notification arrives.
+    /// Waits until the next row is due, the next poll is due, a notification arrives, or a handler's limits allow another row.
     async fn wait_for_rows(&mut self, next: Option<Duration>) {
         let run = self.run;
         let poll_interval = self.full_scan_in().min(run.setup.config.poll_interval);
@@ -355,14 +371,15 @@ impl Claimer<'_> {
             false => run.activity.idle(Task::Claiming),
             true => run.activity.busy(Task::Claiming),
         }
-        let woken = idle(
-            run,
-            &mut self.watch,
-            &mut self.connection,
-            &self.held_back,
-            until,
-        )
-        .await;
+        let held_back = &self.held_back;
+        let woken = tokio::select! {
+            biased;
+            () = run.stop.cancelled() => None,
+            () = freed(self.admission, held_back), if !held_back.is_empty() => None,
+            () = self.admission.permits.available(Claimant::Unordered) => None,
+            () = self.wake.retry() => None,
+            woken = self.watch.committed_or_woken(&mut self.connection, until) => woken,
+        };
         run.activity.busy(Task::Claiming);
         if let Some(reasons) = woken {
             self.woken(reasons);

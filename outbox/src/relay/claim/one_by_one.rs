@@ -12,11 +12,14 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Claimer, Found, Room};
+use super::Claimer;
 use crate::{
     Error,
     relay::{
-        Mode, connection::with_session, scheduler::backoff::Backoff, support::log_limit::LogLimiter,
+        Mode,
+        connection::with_session,
+        scheduler::{backoff::Backoff, capacity::Room, round_robin::Found},
+        support::log_limit::LogLimiter,
     },
     store::{Claim, Fault, Probe},
 };
@@ -142,9 +145,9 @@ impl Claimer<'_> {
         };
         let (mut claimed, mut refusals, mut lists) = (0, 0, vec![new, again]);
         while refusals < patience
-            && !self.run.scheduler.is_isolating()
+            && !self.admission.permits.is_isolating()
             && !self.run.stop.is_cancelled()
-            && self.run.budgets[found.route()].has_room()
+            && self.admission.budgets[found.route()].has_room()
             && let Some(mut ids) = lists.pop()
         {
             let (claim, _reserved) = self.request(found.route(), ids.len(), 1);
@@ -203,7 +206,7 @@ impl Claimer<'_> {
         }
         let route = found.route();
         let retry = self.run.setup.served[route].retry;
-        let alone = is_exclusive && self.run.in_flight.is_idle();
+        let alone = is_exclusive && self.admission.in_flight.is_idle();
         let sent = Instant::now();
         let taken = with_session!(self.connection, "claiming messages", |session| session
             .claim_listed(claim, ids, &retry, alone))?;

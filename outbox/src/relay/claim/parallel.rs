@@ -4,12 +4,16 @@
 //! session therefore limits the throughput. The second claim is like another relay's: it has its own token, skips locked rows, and moves
 //! no watermark. The relay holds no more rows than with one connection.
 
-use std::sync::Arc;
-
 use tokio::time::Instant;
 
-use super::{CLAIM_BATCH, Claimer, Room};
-use crate::{Error, relay::connection::with_session};
+use super::Claimer;
+use crate::{
+    Error,
+    relay::{
+        connection::with_session,
+        scheduler::capacity::{CLAIM_BATCH, Room},
+    },
+};
 
 /// Smaller claims are not worth a second statement.
 pub(super) const WORTH_SPLITTING: usize = 500;
@@ -33,14 +37,15 @@ impl Claimer<'_> {
         let mut connection = run.connection(setup.config.store_timeout);
         let half = (free / 2).min(rows);
         let [first, (claim, _reserved)] = [(); 2].map(|()| self.request(route, half, 2));
-        let (handlings, mut is_cut) = (Arc::clone(&self.handlings[route]), false);
+        let starter = self.starter;
+        let mut is_cut = false;
         // Each claim starts its own rows, so that their leases are renewed even if the other claim hangs.
         let second = async {
             let sent = Instant::now();
             let rows = with_session!(connection, "claiming messages", |session| session
                 .claim(&claim))?;
             is_cut = claim.is_cut(&rows);
-            Ok::<_, Error>(run.start_claimed(route, &handlings, rows, filling, &claim, sent))
+            Ok::<_, Error>(starter.start(route, rows, filling, &claim, sent))
         };
         let (first, second) = tokio::join!(self.claim(route, first, filling), second);
         if is_cut {

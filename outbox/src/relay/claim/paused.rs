@@ -54,7 +54,7 @@ impl Claimer<'_> {
             return false;
         }
         if run.mode == Mode::Drain {
-            Box::pin(fan_out::drain(run)).await;
+            Box::pin(fan_out::drain(run, &self.admission.peers, self.wake)).await;
         }
         self.watermarks.reset();
         true

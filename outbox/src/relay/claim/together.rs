@@ -5,13 +5,17 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Claimant, Claimer, Found, Request};
+use super::Claimer;
 use crate::{
     Error,
     relay::{
         Mode,
         connection::with_session,
-        scheduler::capacity::{CLAIM_BATCH, MIN_SHARE},
+        scheduler::{
+            capacity::{CLAIM_BATCH, MIN_SHARE},
+            isolation::{Claimant, Request},
+            round_robin::Found,
+        },
     },
     store::{Claim, Fault},
 };
@@ -26,7 +30,11 @@ impl Claimer<'_> {
         if routes.len() < 2 {
             return Ok(false);
         }
-        let Some(_permit) = run.permit(Claimant::Unordered, Request::Due) else {
+        let Some(_permit) = self
+            .admission
+            .permits
+            .ask(Claimant::Unordered, Request::Due)
+        else {
             return Ok(false);
         };
         let (token, mut claims, mut fillings) = (Uuid::new_v4(), Vec::new(), Vec::new());
@@ -34,13 +42,14 @@ impl Claimer<'_> {
         for &route in &routes {
             let allowance = match run.setup.config.prefetch {
                 // The routes compete for the same free slots.
-                None => run
+                None => self
+                    .admission
                     .allowance(route)
                     .div_ceil(routes.len())
                     .max(run.setup.served[route].batch),
                 Some(_) => usize::MAX,
             }
-            .min(run.allowance(route));
+            .min(self.admission.allowance(route));
             let room = self.room(Found::Due(route), allowance, self.round.left());
             let (claim, reserved) = self.request(
                 route,
@@ -85,9 +94,13 @@ impl Claimer<'_> {
         if !may_share {
             return routes;
         }
-        let capacity = self.run.in_flight.capacity();
+        let capacity = self.admission.in_flight.capacity();
         let most = capacity.free(capacity.size).min(CLAIM_BATCH) / MIN_SHARE;
-        for route in self.round.next_due().take(most.min(self.run.slots.free())) {
+        for route in self
+            .round
+            .next_due()
+            .take(most.min(self.admission.slots.free()))
+        {
             let served = &setup.served[route];
             // Routes of one handler would each use its whole allowance.
             let has_same_limits =
@@ -95,7 +108,7 @@ impl Claimer<'_> {
             let is_quiet = !self.backlogs.has(route)
                 && !self.refused.has(Found::Due(route))
                 && served.linger.is_zero()
-                && self.run.allowance(route) > 0
+                && self.admission.allowance(route) > 0
                 && !served.availability.is_unavailable();
             if !is_quiet || routes.iter().any(has_same_limits) {
                 break;

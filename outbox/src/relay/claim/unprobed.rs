@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Claimer, Found, Step};
-use crate::relay::{Mode, wake::Reasons};
+use super::Claimer;
+use crate::relay::{
+    Mode, scheduler::round_robin::Found, state::wake::Reasons, task::polling::Step,
+};
 
 /// A notification that arrives this soon after a claim of several rows may announce one of those rows.
 const LATE_NOTIFICATION: Duration = Duration::from_millis(3);
@@ -77,7 +79,7 @@ impl Claimer<'_> {
             return self.watermarks.request_reset_soon();
         }
         self.watermarks.request_reset();
-        if may_win && self.run.has_single_route() && self.begin_unprobed(&[0]) {
+        if may_win && self.has_single_route() && self.begin_unprobed(&[0]) {
             // The notification may have been for a delayed row.
             self.unprobed.require_probe();
         }
@@ -90,8 +92,8 @@ impl Claimer<'_> {
         };
         let over = tokio::time::sleep_until(until);
         let _ = self.run.stop.run_until_cancelled(over).await;
-        let has_turn = self.run.peers.turns().answers(Some(0));
-        if has_turn && self.run.has_single_route() && self.begin_unprobed(&[0]) {
+        let has_turn = self.admission.peers.turns().answers(Some(0));
+        if has_turn && self.has_single_route() && self.begin_unprobed(&[0]) {
             self.watermarks.request_reset_soon();
         }
     }
@@ -103,7 +105,7 @@ impl Claimer<'_> {
     /// or another process may be publishing.
     pub(super) fn keeps_next(&self) -> bool {
         let unprobed = &self.unprobed;
-        self.run.skips_second_probe()
+        self.wake.skips_second_probe()
             && unprobed.is_woken
             && unprobed.last_probe == LastProbe::Complete
             && unprobed.next.is_none_or(|next| Instant::now() < next)
@@ -113,7 +115,7 @@ impl Claimer<'_> {
     pub(super) fn round_begins(&mut self) {
         self.unprobed.expects_nothing = false;
         if !std::mem::take(&mut self.unprobed.is_woken) {
-            self.unprobed.is_notified = self.run.wake.claims.take_notified();
+            self.unprobed.is_notified = self.wake.claims.take_notified();
         }
     }
 

@@ -1,6 +1,5 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 
-mod budget;
 mod operation;
 pub(super) mod server;
 mod shared;
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 
 pub(super) use self::{operation::with_session, shared::SharedSessions, stopping::until_stopped};
 use self::{server::ServerTracker, shared::Slot};
-use super::deliver::blocking::Breaks;
+use super::support::breaks::Breaks;
 use crate::{
     Error,
     error::{Context as _, Kind},
@@ -89,6 +88,8 @@ const IDLE: Duration = Duration::from_millis(1_500);
 
 /// Time limit for that ping.
 const ANSWER: Duration = Duration::from_secs(1);
+
+const SHORT_LOCK_WAIT: Duration = Duration::from_millis(100);
 
 /// How often a session checks its own server. The heartbeat usually finds a change first, but drains and surveys have none.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -427,6 +428,14 @@ impl Connection {
             )
             .await;
         }
+    }
+}
+
+/// The timeouts of a session that works for many rows or tasks, so that one locked row cannot stall them all.
+pub(super) fn with_short_lock_wait(timeout: Duration) -> Limits {
+    Limits {
+        lock: SHORT_LOCK_WAIT.min(timeout / 4),
+        ..timeout.into()
     }
 }
 

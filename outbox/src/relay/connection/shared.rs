@@ -83,7 +83,7 @@ impl SharedSessions {
     }
 
     /// Allows spares without a wait.
-    pub(super) fn expect_backlog(&self) {
+    pub(in crate::relay) fn expect_backlog(&self) {
         locked(&self.congestion).begin(Instant::now());
     }
 

@@ -2,19 +2,17 @@
 
 use uuid::Uuid;
 
-use super::rows::CallRows;
+use super::{Deliveries, rows::CallRows};
 use crate::{
     handler::Failed,
-    relay::{
-        Run, connection::with_session, scheduler::availability::Admitted, setup::served::Served,
-    },
+    relay::{connection::with_session, scheduler::availability::Admitted, setup::served::Served},
     store::Verdict,
 };
 
 /// Begins the stored error of a blamed message. From it, other relays and later runs learn of the blame without further traffic.
 const BLAMED: &str = "the destination accepts other messages, but not this one: ";
 
-impl Run {
+impl Deliveries {
     /// Settles a message that got an ambiguous answer. `was_alone` is true if the call had no other message.
     pub(super) async fn settle_ambiguous(
         &self,
@@ -38,7 +36,7 @@ impl Run {
                 served,
                 leased,
                 delay,
-                self.setup.error_texts.of(&failed.text),
+                self.run.setup.error_texts.of(&failed.text),
             ),
             None => match self.failed(served, leased, &failed, chance) {
                 Verdict::Retry { delay, text } => Verdict::Retry {
@@ -58,7 +56,7 @@ impl Run {
 
     /// Whether the message was blamed for its last counted failure. If its row cannot be read, it is not blamed this time.
     async fn was_blamed(&self, id: Uuid) -> bool {
-        let mut connection = self.delivery_connection.lock().await;
+        let mut connection = self.connection.lock().await;
         let last = with_session!(connection, "reading a message's errors", |session| session
             .last_error(id));
         matches!(last, Ok(Some(text)) if text.starts_with(BLAMED))

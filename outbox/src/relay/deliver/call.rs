@@ -10,8 +10,10 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::{
+    Deliveries,
     batches::grouped,
     rows::{CallRows, Joining},
+    span::{batch_span, forward_span},
     user_code::out_of_time,
 };
 use crate::{
@@ -19,7 +21,6 @@ use crate::{
     meter,
     publish::trace_context,
     relay::{
-        Run,
         scheduler::availability::Admitted,
         setup::served::Served,
         support::{dropped, spawn_tracked},
@@ -47,7 +48,7 @@ pub(crate) fn spawn(
 ) {
     for rows in grouped(served, rows) {
         spawn_tracked(tasks, async move {
-            let breaks = Arc::clone(&rows[0].leased.run.setup.breaks);
+            let breaks = Arc::clone(&rows[0].leased.setup().breaks);
             breaks.between_polls(pin!(call(rows, callee))).await;
         });
     }
@@ -57,8 +58,12 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let Some(Joining { leased: first, .. }) = rows.first() else {
         return;
     };
-    let (run, route, attempt) = (Arc::clone(&first.run), first.route, first.row.attempts);
-    let served = &run.setup.served[route];
+    let (deliveries, route, attempt) = (
+        Arc::clone(&first.deliveries),
+        first.route,
+        first.row.attempts,
+    );
+    let served = &deliveries.run.setup.served[route];
     let mut overdue = pin!(first.overdue());
     let mut rows = CallRows::new(rows);
     let messages = rows.keep(|row| row.leased.expired().map_or(Ok(()), Err));
@@ -66,12 +71,12 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         return;
     }
     let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-    let start = served.limiter.start(&run.slots, messages);
+    let start = served.limiter.start(&deliveries.slots, messages);
     tokio::pin!(start);
     let _slots = loop {
         tokio::select! {
             biased;
-            () = run.stop.cancelled() => return rows.release_all(),
+            () = deliveries.run.stop.cancelled() => return rows.release_all(),
             slots = &mut start => break slots,
             () = &mut overdue => return rows.release_all(),
             () = rows.lease_over() => {
@@ -102,15 +107,20 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         }
     }
     let (answers, mut answered) = mpsc::unbounded_channel();
-    let messages = examined(&run, &mut rows, callee, &admitted, &answers);
+    let messages = examined(&deliveries, &mut rows, callee, &admitted, &answers);
     // The channel closes when every message has been answered or dropped.
     drop(answers);
     if messages.is_empty() {
         return;
     }
     let span = match callee {
-        Callee::Handler(_) => run.batch_span(served, attempt, messages.len()),
-        Callee::Sink(_) => run.forward_span(served, messages.len()),
+        Callee::Handler(_) => batch_span(
+            &deliveries.run.setup.config,
+            served,
+            attempt,
+            messages.len(),
+        ),
+        Callee::Sink(_) => forward_span(&deliveries.run.setup.config, served, messages.len()),
     };
     for message in &messages {
         trace_context::link(&span, message.delivery.published_headers());
@@ -118,7 +128,10 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     rows.span = span.clone();
     let is_alone = messages.len() == 1;
     let call = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        let (hooks, state) = (&run.setup.config.hooks, run.setup.state.of(served.module));
+        let (hooks, state) = (
+            &deliveries.run.setup.config.hooks,
+            deliveries.run.setup.state.of(served.module),
+        );
         span.in_scope(|| match callee {
             Callee::Handler(start) => {
                 hooks.around_batch(served.handler, messages, |messages| start(messages, state))
@@ -129,44 +142,59 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let ended = match call {
         Ok(call) => {
             let _handling = meter::Handling::begin(served.display_name);
-            let _call = run
-                .tallies
-                .call(served.display_name, now, delay.unwrap_or_default());
-            called(&run, served, call, &mut rows, &admitted, &mut answered)
-                .instrument(span)
-                .await
+            let _call = deliveries.reporter.tallies.call(
+                served.display_name,
+                now,
+                delay.unwrap_or_default(),
+            );
+            called(
+                &deliveries,
+                served,
+                call,
+                &mut rows,
+                &admitted,
+                &mut answered,
+            )
+            .instrument(span)
+            .await
         }
         Err(panic) => Ended::Panicked(panic),
     };
     // Process the answers that arrived just before the call ended.
     while let Ok(answer) = answered.try_recv() {
-        record_answer(&run, served, &mut rows, &admitted, answer);
+        record_answer(&deliveries, served, &mut rows, &admitted, answer);
     }
-    run.report_outage(served).await;
+    deliveries.report_outage(served).await;
     if let (Ended::TimedOut(after), Callee::Sink(_)) = (&ended, callee) {
         let answered: HashSet<_> = rows.ambiguous.iter().map(|(number, _)| *number).collect();
         for number in (0..rows.all.len()).filter(|number| !answered.contains(number)) {
             let reply = Reply::Silence(format!("the sink did not answer within {after:?}"));
-            record_answer(&run, served, &mut rows, &admitted, Answer { number, reply });
+            record_answer(
+                &deliveries,
+                served,
+                &mut rows,
+                &admitted,
+                Answer { number, reply },
+            );
         }
     }
     for answer in std::mem::take(&mut rows.ambiguous) {
-        Box::pin(run.settle_ambiguous(served, &mut rows, &admitted, answer, is_alone)).await;
+        Box::pin(deliveries.settle_ambiguous(served, &mut rows, &admitted, answer, is_alone)).await;
     }
     let failed = match ended {
         Ended::Returned => Failed::retry("the sink did not answer for this message".to_owned()),
-        Ended::Panicked(panic) => run.panicked(served.display_name, panic),
+        Ended::Panicked(panic) => deliveries.reporter.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return,
         Ended::Killed => return rows.settle_all(|leased| leased.interrupted()),
     };
     let chance = rows.chance;
-    rows.settle_all(|leased| run.failed(served, leased, &failed, chance));
+    rows.settle_all(|leased| deliveries.failed(served, leased, &failed, chance));
 }
 
 /// Builds the messages for the call, and settles the rows that can't be delivered.
 fn examined(
-    run: &Run,
+    deliveries: &Deliveries,
     rows: &mut CallRows,
     callee: Callee,
     admitted: &Admitted,
@@ -184,7 +212,7 @@ fn examined(
         else {
             continue;
         };
-        let served = &run.setup.served[leased.route];
+        let served = &deliveries.run.setup.served[leased.route];
         if let Err(verdict) = leased.open_payload(served, admitted) {
             rows.settle(number, |_| verdict);
             continue;
@@ -225,7 +253,7 @@ fn examine(callee: Callee, version: u32, payload: &str) -> Result<(), String> {
 
 /// Runs a call until it finishes or is interrupted, and settles each message as its answer arrives.
 async fn called(
-    run: &Run,
+    deliveries: &Deliveries,
     served: &Served,
     call: BoxFuture<'static, ()>,
     rows: &mut CallRows,
@@ -244,7 +272,7 @@ async fn called(
         tokio::select! {
             biased;
             answer = answered.recv(), if !all_answered => match answer {
-                Some(answer) => record_answer(run, served, rows, admitted, answer),
+                Some(answer) => record_answer(deliveries, served, rows, admitted, answer),
                 None => all_answered = true,
             },
             result = &mut call, if !has_returned => match result {
@@ -257,7 +285,7 @@ async fn called(
                 }
             }
             after = &mut out_of_time => break Ended::TimedOut(after),
-            () = run.kill.cancelled() => break Ended::Killed,
+            () = deliveries.kill.cancelled() => break Ended::Killed,
         }
     };
     if !matches!(ended, Ended::Returned) {
@@ -268,7 +296,7 @@ async fn called(
 }
 
 fn record_answer(
-    run: &Run,
+    deliveries: &Deliveries,
     served: &Served,
     rows: &mut CallRows,
     admitted: &Admitted,
@@ -281,20 +309,24 @@ fn record_answer(
                 served.availability.heard();
             }
             rows.settle(number, |leased| {
-                run.judge(served, leased, admitted, outcome, || chance)
+                deliveries.judge(served, leased, admitted, outcome, || chance)
             });
         }
         Reply::Undecodable(why) => {
             rows.settle(number, |leased| leased.undecodable(&why));
         }
         Reply::Panicked(panic) => {
-            let failed = run.panicked(served.display_name, panic);
-            rows.settle(number, |leased| run.failed(served, leased, &failed, chance));
+            let failed = deliveries.reporter.panicked(served.display_name, panic);
+            rows.settle(number, |leased| {
+                deliveries.failed(served, leased, &failed, chance)
+            });
         }
         // The broker answered for other messages in the meantime, so the silence counts against this one.
         Reply::Silence(why) if served.availability.heard_during(admitted) => {
             let failed = Failed::retry(why);
-            rows.settle(number, |leased| run.failed(served, leased, &failed, chance));
+            rows.settle(number, |leased| {
+                deliveries.failed(served, leased, &failed, chance)
+            });
         }
         Reply::Silence(why) => rows.ambiguous.push((number, Failed::retry(why))),
         Reply::Ambiguous(failed) => rows.ambiguous.push((number, failed)),

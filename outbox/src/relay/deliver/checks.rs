@@ -36,10 +36,7 @@ impl Leased {
         self.has_expired = verdict.is_some();
         if self.has_expired {
             // A backlog of expired messages is claimed like that of a fast handler.
-            self.run.setup.served[self.route]
-                .limiter
-                .demand
-                .finished(1, Instant::now());
+            self.served().limiter.demand.finished(1, Instant::now());
         }
         verdict
     }
@@ -51,19 +48,20 @@ impl Leased {
         if let Some(verdict) = self.expired() {
             return Err(verdict);
         }
-        let (run, row) = (&self.run, &self.row);
+        let deliveries = &self.deliveries;
+        let row = &self.row;
         let candidate = Candidate {
             message: row.id,
             subject: self.subject(),
-            version: run.setup.served[self.route].version,
+            version: self.served().version,
             attempt: row.attempts,
-            max_attempts: run.setup.served[self.route].retry.max_attempts,
+            max_attempts: self.served().retry.max_attempts,
             due_at: row.due_at,
             claimed_at: row.claimed_at,
         };
-        if !run.peers.step_back(self.route).admits(candidate) {
-            run.peers.review_soon();
-            run.wake.asked();
+        if !deliveries.peers.step_back(self.route).admits(candidate) {
+            deliveries.peers.review_soon();
+            deliveries.wake.asked();
             // A release would stop the whole lane until all of its calls have ended, and a retry's key is blocked anyway.
             let is_ordered_retry = matches!(candidate.subject, Subject::Key(_))
                 && row.attempts > 1
@@ -83,7 +81,7 @@ impl Leased {
 
     /// Applies the retry policy to the claims before this one. `max_attempts` may have been lowered since the last of them.
     fn check_attempts(&self) -> Result<(), String> {
-        let retry = &self.run.setup.served[self.route].retry;
+        let retry = &self.served().retry;
         let attempts = self.row.attempts.saturating_sub(1);
         // A reclaim has already applied the policy to its rows.
         let is_reclaimed = self.row.unsettled_before > 0;
@@ -122,14 +120,15 @@ impl Leased {
         if !self.is_sealed || !seal::looks_sealed(&self.row.payload) {
             return Ok(());
         }
-        let run = Arc::clone(&self.run);
-        let seal = run.setup.outbox.settings().seal.as_ref();
+        let deliveries = Arc::clone(&self.deliveries);
+        let setup = &deliveries.run.setup;
+        let seal = setup.outbox.settings().seal.as_ref();
         self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
             let text = error.to_string();
             match error.is_missing_key {
                 true => {
                     let delay = served.availability.missing_key(admitted, self.row.id);
-                    run.postponed(served, self, delay, run.setup.error_texts.of(&text))
+                    deliveries.postponed(served, self, delay, setup.error_texts.of(&text))
                 }
                 false => self.undecodable(&text),
             }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    call,
+    Deliveries, call,
     leased::Leased,
     rows::Joining,
     run_handler::handle,
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     handler::lease::Lease,
-    relay::{Mode, Run, support::spawn_tracked},
+    relay::{Mode, support::spawn_tracked},
     router::{Start, Work},
     store::Claimed,
 };
@@ -37,7 +37,7 @@ impl Job for Handling {
 /// `route` is the index of their route, and `before` holds that route's rows that are already queued. `filling` is the number of such
 /// rows that would fill the relay. `claimed_at` is an instant from before the claim was sent.
 pub(crate) fn spawn(
-    run: &Arc<Run>,
+    deliveries: &Arc<Deliveries>,
     route: usize,
     before: &Arc<Workers<Handling>>,
     rows: Vec<Claimed>,
@@ -45,20 +45,20 @@ pub(crate) fn spawn(
     token: Uuid,
     claimed_at: Instant,
 ) {
-    let leases = Lease::of_claim(rows.len(), claimed_at + run.setup.config.lease);
-    let served = &run.setup.served[route];
-    let promised = run
+    let leases = Lease::of_claim(rows.len(), claimed_at + deliveries.run.setup.config.lease);
+    let served = &deliveries.run.setup.served[route];
+    let promised = deliveries
         .slots
         .promise(&served.limiter, rows.len().div_ceil(served.batch));
-    let is_ahead = run.mode == Mode::Serve
-        && run.setup.config.prefetch.is_none()
+    let is_ahead = deliveries.run.mode == Mode::Serve
+        && deliveries.run.setup.config.prefetch.is_none()
         && served.limiter.demand.ahead(true) > 0;
     let rows = rows
         .into_iter()
         .zip(leases)
         .enumerate()
         .map(|(n, (row, lease))| {
-            let mut leased = Leased::new(run, route, row, lease, token, filling, None);
+            let mut leased = Leased::new(deliveries, route, row, lease, token, filling, None);
             leased.is_promised = n / served.batch < promised && n % served.batch == 0;
             leased.is_ahead = is_ahead;
             leased
@@ -74,11 +74,16 @@ pub(crate) fn spawn(
         }
         // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {
-            let (run, rows) = (Arc::clone(run), Vec::from_iter(rows));
-            spawn_tracked(&run.deliveries.clone(), async move {
+            let (deliveries, rows) = (Arc::clone(deliveries), Vec::from_iter(rows));
+            spawn_tracked(&deliveries.tasks.clone(), async move {
                 let rows = rows.into_iter();
                 let rows = rows.map(|leased| Joining::new(leased, claimed_at, None));
-                call::spawn(&run.deliveries, &run.setup.served[route], callee, rows);
+                call::spawn(
+                    &deliveries.tasks,
+                    &deliveries.run.setup.served[route],
+                    callee,
+                    rows,
+                );
             });
         }
     }

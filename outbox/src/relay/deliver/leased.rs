@@ -10,19 +10,15 @@ use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, time::Instant};
 use uuid::Uuid;
 
-use super::{expiry::Expiring, in_flight::Ticket, user_code::out_of_time};
+use super::{Deliveries, expiry::Expiring, user_code::out_of_time};
 use crate::{
     cause::SOURCE_ID,
     handler::{Delivery, DeliveryParts, PoolUser, Position, Settles, lease::Lease},
     meter,
     relay::{
-        Run,
-        ordered::{
-            group::places::Place,
-            lanes::{LaneSlot, Stop},
-        },
         scheduler::step_back::Subject,
-        status::counts::add,
+        setup::{Setup, served::Served},
+        state::{in_flight::Ticket, lanes::LaneSlot, places::Place},
     },
     row::lane::LaneKey,
     store::{AttemptEnd, Claimed, CommitReport, LeaseId, Settlement, Verdict},
@@ -34,7 +30,7 @@ const LONGEST_WAIT_AHEAD: Duration = Duration::from_secs(2);
 /// A row that this relay has claimed. It is settled at most once. If it is dropped unsettled, its lease counts as lost, so a panic
 /// can't leave a row that is renewed forever.
 pub(crate) struct Leased {
-    pub(crate) run: Arc<Run>,
+    pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) route: usize,
     pub(crate) row: Claimed,
     pub(crate) lease: Lease,
@@ -71,7 +67,7 @@ impl Leased {
     /// Registers the row as in flight. `filling` is the number of such rows that would fill the relay. The result is boxed because it
     /// is moved many times.
     pub(crate) fn new(
-        run: &Arc<Run>,
+        deliveries: &Arc<Deliveries>,
         route: usize,
         row: Claimed,
         lease: Lease,
@@ -79,7 +75,8 @@ impl Leased {
         filling: usize,
         lane: Option<LaneSlot>,
     ) -> Box<Self> {
-        let limiter = &run.setup.served[route].limiter;
+        let served = &deliveries.run.setup.served[route];
+        let limiter = &served.limiter;
         let id = LeaseId {
             message: row.id,
             token,
@@ -87,8 +84,10 @@ impl Leased {
         let key = lane.as_ref().map(|row| row.key);
         let place = lane.as_ref().and_then(|row| row.place.clone());
         let budget = lane.as_ref().and_then(LaneSlot::budget);
-        let bytes = budget.unwrap_or(&run.budgets[route]).hold(row.bytes());
-        let ticket = run.in_flight.add(
+        let bytes = budget
+            .unwrap_or(&deliveries.budgets[route])
+            .hold(row.bytes());
+        let ticket = deliveries.in_flight.add(
             id,
             row.attempts,
             lease.clone(),
@@ -98,7 +97,7 @@ impl Leased {
         );
         limiter.waits();
         Box::new(Self {
-            run: Arc::clone(run),
+            deliveries: Arc::clone(deliveries),
             route,
             expiring: Expiring::of(&row).map(Box::new),
             attempt_end: AttemptEnd::Neutral,
@@ -108,7 +107,7 @@ impl Leased {
             lease,
             crashes: 0,
             seq: 0,
-            is_sealed: run.setup.served[route].route.variant.sealed,
+            is_sealed: served.route.variant.sealed,
             was_sealed: false,
             ticket,
             key,
@@ -120,6 +119,14 @@ impl Leased {
         })
     }
 
+    pub(crate) fn setup(&self) -> &Setup {
+        &self.deliveries.run.setup
+    }
+
+    pub(crate) fn served(&self) -> &Served {
+        &self.setup().served[self.route]
+    }
+
     pub(crate) fn lease_id(&self) -> LeaseId {
         self.ticket.lease
     }
@@ -127,9 +134,9 @@ impl Leased {
     /// Records that the row has stopped waiting for its handler to start.
     pub(crate) fn starts(&mut self) {
         if std::mem::take(&mut self.is_waiting) {
-            self.run.setup.served[self.route].limiter.has_waited();
+            self.served().limiter.has_waited();
             if self.is_promised {
-                self.run.slots.end_promise();
+                self.deliveries.slots.end_promise();
             }
         }
     }
@@ -172,11 +179,11 @@ impl Leased {
             decided => decided,
         };
         // The settling task outlives all deliveries. If it is gone, nothing can be recorded anyway.
-        let _ = self.run.outcomes.send(Settlement {
+        let _ = self.deliveries.outcomes.send(Settlement {
             lease: self.ticket.lease,
             index: self.ticket.index,
             address: self.row.address,
-            topic: self.run.setup.served[self.route].display_name,
+            topic: self.served().display_name,
             key: self.key,
             verdict,
             route: self.route,
@@ -214,7 +221,7 @@ impl Leased {
 
     /// The verdict for a delivery that succeeds.
     pub(super) fn success(&self) -> Verdict {
-        match self.run.setup.config.keeps_delivered() {
+        match self.setup().config.keeps_delivered() {
             // The purge removes the contents of a retained row whose dedup window is still open.
             true => Verdict::Kept,
             false if self.row.has_dedup_window => Verdict::Remembered,
@@ -245,9 +252,9 @@ impl Leased {
         is_handler: bool,
     ) -> Delivery {
         let success = self.success();
-        let name = self.run.setup.served[self.route].display_name;
+        let name = self.served().display_name;
         meter::started(name, || self.delay(claimed_at.elapsed()));
-        let (setup, row) = (&self.run.setup, &mut self.row);
+        let (setup, row) = (&self.deliveries.run.setup, &mut self.row);
         let served = &setup.served[self.route];
         Delivery::new(DeliveryParts {
             id: row.id,
@@ -286,32 +293,10 @@ impl Drop for Leased {
         // Remove the row from the handler's count of waiting rows.
         self.starts();
         if self.is_open {
-            let topic = self.run.setup.served[self.route].display_name;
-            self.run.lost(self.ticket, topic);
-        }
-    }
-}
-
-impl Run {
-    /// Whether this key's lane is being restarted. Delivery then resumes at the first message whose outcome was lost.
-    pub(crate) fn is_restarting(&self, name: &str, key: LaneKey) -> bool {
-        // A relay can have a topic twice: as its only handler, and as a subscriber.
-        let mut topics = self.setup.ordered.iter().zip(&self.ordered_topics);
-        topics.any(|(ordered, topic)| {
-            ordered.display_name == name && topic.lanes.stopped(key.lane()) == Some(Stop::Lost)
-        })
-    }
-
-    /// Removes a row whose lease was lost, and counts and logs the loss once.
-    pub(crate) fn lost(&self, ticket: Ticket, topic: &'static str) {
-        if self.in_flight.lose(ticket) {
-            self.wake.lanes.look();
-            add(&self.counters.lease_lost, 1);
-            meter::lease_lost(topic);
-            if !self.losses.allow("lost leases") {
-                return;
-            }
-            tracing::warn!(id = %ticket.lease.message, topic, "lease lost: the outcome of this delivery is not recorded, and the message may be delivered again");
+            let topic = self.served().display_name;
+            self.deliveries
+                .reporter
+                .lost(&self.deliveries.in_flight, self.ticket, topic);
         }
     }
 }

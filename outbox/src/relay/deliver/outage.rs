@@ -4,12 +4,13 @@ use std::time::SystemTime;
 
 use tokio::time::Instant;
 
+use super::Deliveries;
 use crate::{
-    relay::{Run, connection::with_session, setup::served::Served},
+    relay::{connection::with_session, setup::served::Served},
     store::Unavailable,
 };
 
-impl Run {
+impl Deliveries {
     /// Stores the end of the outage in the table, if an attempt has just reported one. Without the privileges for that, only this
     /// relay waits.
     pub(super) async fn report_outage(&self, served: &Served) {
@@ -20,7 +21,7 @@ impl Run {
         let left = unreported.ends.saturating_duration_since(Instant::now());
         let mut unavailable = Unavailable::new(topic, &unreported.why, SystemTime::now());
         unavailable.handler = Some(served.handler.to_owned());
-        let mut connection = self.delivery_connection.lock().await;
+        let mut connection = self.connection.lock().await;
         match with_session!(
             connection,
             "reporting an outage to other relays",

@@ -6,7 +6,13 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::settle::SETTLE_BATCH;
 use crate::{
-    relay::{Mode, Run},
+    relay::{
+        Mode,
+        state::{
+            context::RunContext,
+            in_flight::{InFlight, Ticket},
+        },
+    },
     store::{Settlement, Verdict},
 };
 
@@ -35,20 +41,21 @@ impl Pace {
     /// Waits until the outcomes in `queue` are worth a settle. Adds some of those that arrive meanwhile.
     pub(super) async fn rest(
         &self,
-        run: &Run,
+        run: &RunContext,
+        in_flight: &InFlight,
         queue: &mut VecDeque<Settlement>,
         outcomes: &mut mpsc::UnboundedReceiver<Settlement>,
     ) {
-        if queue.len() >= SETTLE_BATCH || !run.in_flight.capacity().is_half_free() {
+        if queue.len() >= SETTLE_BATCH || !in_flight.capacity().is_half_free() {
             return;
         }
-        if run.in_flight.len() >= queue.len() + WORTH_A_WAIT {
+        if in_flight.len() >= queue.len() + WORTH_A_WAIT {
             return tokio::time::sleep(SETTLE_INTERVAL).await;
         }
         let Some((began, size)) = self.0 else {
             return;
         };
-        let may_wait = |outcome: &Settlement| may_wait(run, outcome);
+        let may_wait = |outcome: &Settlement| may_wait(run, in_flight, outcome);
         if size < ENOUGH && !queue.is_empty() && queue.iter().all(may_wait) {
             // The wait is also a negligible part of the lease.
             let until = began + GATHERING.min(run.setup.config.lease / 100);
@@ -63,7 +70,7 @@ impl Pace {
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(until) => {}
-                () = run.in_flight.awaited() => {}
+                () = in_flight.awaited() => {}
                 () = gathered => {}
             }
         }
@@ -72,11 +79,11 @@ impl Pace {
 }
 
 /// Whether the outcome can be recorded later without delaying another message.
-fn may_wait(run: &Run, outcome: &Settlement) -> bool {
+fn may_wait(run: &RunContext, in_flight: &InFlight, outcome: &Settlement) -> bool {
     matches!(
         outcome.verdict,
         Verdict::Delivered | Verdict::Kept | Verdict::Remembered
     ) && outcome.commit_report.is_none()
         && run.mode == Mode::Serve
-        && (outcome.key.is_none() || !run.in_flight.concerns_others(outcome.ticket()))
+        && (outcome.key.is_none() || !in_flight.concerns_others(Ticket::of(outcome)))
 }

@@ -6,14 +6,19 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{task::coop::consume_budget, time::Instant};
 use tracing::{Instrument as _, Span};
 
-use super::{leased::Leased, span::record_failure, user_code::out_of_time};
+use super::{
+    Deliveries,
+    leased::Leased,
+    span::{delivery_span, record_failure},
+    user_code::out_of_time,
+};
 use crate::{
     cause,
     event::Stored,
     handler::{Delivery, Failed, Outcome, lease::Lease},
     meter,
     publish::trace_context,
-    relay::{Run, scheduler::backoff::random, support::dropped},
+    relay::{scheduler::backoff::random, support::dropped},
     router::Start,
     store::Verdict,
 };
@@ -36,25 +41,30 @@ pub(super) async fn handle(mut leased: Box<Leased>, start: Start, claimed_at: In
 /// Waits until the handler may start, then runs it. State that is needed only for waiting is boxed, because this future is moved for
 /// every message.
 pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Instant) -> End {
-    let run = Arc::clone(&leased.run);
-    let attempt = pin!(try_once(&run, leased, start, claimed_at));
-    run.setup.breaks.between_polls(attempt).await
+    let deliveries = Arc::clone(&leased.deliveries);
+    let attempt = pin!(try_once(&deliveries, leased, start, claimed_at));
+    deliveries.run.setup.breaks.between_polls(attempt).await
 }
 
-async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Instant) -> End {
-    let served = &run.setup.served[leased.route];
+async fn try_once(
+    deliveries: &Deliveries,
+    leased: &mut Leased,
+    start: Start,
+    claimed_at: Instant,
+) -> End {
+    let served = &deliveries.run.setup.served[leased.route];
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
     }
     // A key with many messages must not monopolize its thread.
     consume_budget().await;
-    let mut slots = served.limiter.start_now(&run.slots);
+    let mut slots = served.limiter.start_now(&deliveries.slots);
     if slots.is_none() {
         let waited = Box::pin(async {
             tokio::select! {
                 biased;
-                slots = served.limiter.start(&run.slots, 1) => Ok(Some(slots)),
-                () = run.stop.cancelled() => Ok(None),
+                slots = served.limiter.start(&deliveries.slots, 1) => Ok(Some(slots)),
+                () = deliveries.run.stop.cancelled() => Ok(None),
                 () = leased.overdue() => Ok(None),
                 () = leased.lease.over() => Err(End::LeaseLost),
             }
@@ -64,7 +74,7 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
             Err(end) => return end,
         };
     }
-    let Some(slots) = slots.filter(|_| !run.stop.is_cancelled()) else {
+    let Some(slots) = slots.filter(|_| !deliveries.run.stop.is_cancelled()) else {
         return End::Verdict(leased.release());
     };
     let now = slots.began;
@@ -81,7 +91,12 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
     if let Err(verdict) = leased.open_payload(served, &admitted) {
         return End::Verdict(verdict);
     }
-    let span = run.delivery_span(served, leased.row.id, leased.row.attempts);
+    let span = delivery_span(
+        &deliveries.run.setup.config,
+        served,
+        leased.row.id,
+        leased.row.attempts,
+    );
     let trace = trace_context::adopt(&span, &headers);
     // A disabled span would still call into the `log` crate each time it is entered and exited.
     let entered = if span.is_disabled() {
@@ -99,49 +114,58 @@ async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Inst
             version: served.version,
             payload: &leased.row.payload,
         };
-        entered.in_scope(|| start(stored, delivery, run.setup.state.of(served.module)))
-    }));
-    let ended = match started {
-        Err(panic) => Ended::Panicked(panic),
-        Ok(Err(undecodable)) => {
-            let verdict = leased.undecodable(&undecodable.to_string());
-            return judged(&span, &leased.lease, verdict);
-        }
-        Ok(Ok(handler)) => {
-            let handler = run
-                .setup
-                .config
-                .hooks
-                .around_one(served.handler, &cancelled, handler);
-            let _handling = meter::Handling::begin(served.display_name);
-            let _call = run
-                .tallies
-                .call(served.display_name, now, leased.delay(now - claimed_at));
-            called(
-                run,
-                trace.around(handler),
-                &leased.lease,
-                served.timeout,
-                &cancelled,
+        entered.in_scope(|| {
+            start(
+                stored,
+                delivery,
+                deliveries.run.setup.state.of(served.module),
             )
-            .instrument(entered)
-            .await
-        }
-    };
+        })
+    }));
+    let ended =
+        match started {
+            Err(panic) => Ended::Panicked(panic),
+            Ok(Err(undecodable)) => {
+                let verdict = leased.undecodable(&undecodable.to_string());
+                return judged(&span, &leased.lease, verdict);
+            }
+            Ok(Ok(handler)) => {
+                let handler = deliveries.run.setup.config.hooks.around_one(
+                    served.handler,
+                    &cancelled,
+                    handler,
+                );
+                let _handling = meter::Handling::begin(served.display_name);
+                let _call = deliveries.reporter.tallies.call(
+                    served.display_name,
+                    now,
+                    leased.delay(now - claimed_at),
+                );
+                called(
+                    deliveries,
+                    trace.around(handler),
+                    &leased.lease,
+                    served.timeout,
+                    &cancelled,
+                )
+                .instrument(entered)
+                .await
+            }
+        };
     let failed = match ended {
         Ended::Finished(outcome) => {
-            let verdict = run.judge(served, leased, &admitted, outcome, random);
+            let verdict = deliveries.judge(served, leased, &admitted, outcome, random);
             if served.availability.is_unavailable() {
-                Box::pin(run.report_outage(served)).await;
+                Box::pin(deliveries.report_outage(served)).await;
             }
             return judged(&span, &leased.lease, verdict);
         }
-        Ended::Panicked(panic) => run.panicked(served.display_name, panic),
+        Ended::Panicked(panic) => deliveries.reporter.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return End::LeaseLost,
         Ended::Killed => return judged(&span, &leased.lease, leased.interrupted()),
     };
-    let verdict = run.failed(served, leased, &failed, random());
+    let verdict = deliveries.failed(served, leased, &failed, random());
     judged(&span, &leased.lease, verdict)
 }
 
@@ -162,7 +186,7 @@ enum Ended {
 /// Runs the handler's future until it finishes or is interrupted. The cancellation token fires before the future is dropped, so that
 /// tasks spawned by the handler are notified.
 async fn called(
-    run: &Run,
+    deliveries: &Deliveries,
     handler: BoxFuture<'static, Outcome>,
     lease: &Lease,
     timeout: Option<Duration>,
@@ -176,7 +200,7 @@ async fn called(
             Err(panic) => Ended::Panicked(panic),
         },
         // This future is allocated only if the handler does not finish on its first poll.
-        ended = async { Box::pin(interrupted(run, lease, timeout)).await } => ended,
+        ended = async { Box::pin(interrupted(deliveries, lease, timeout)).await } => ended,
     };
     if !matches!(ended, Ended::Finished(_)) {
         delivery.cancellation().cancel();
@@ -186,11 +210,11 @@ async fn called(
 }
 
 /// Waits until the handler has to be interrupted.
-async fn interrupted(run: &Run, lease: &Lease, timeout: Option<Duration>) -> Ended {
+async fn interrupted(deliveries: &Deliveries, lease: &Lease, timeout: Option<Duration>) -> Ended {
     tokio::select! {
         biased;
         () = lease.over() => Ended::LeaseLost,
         after = out_of_time(timeout) => Ended::TimedOut(after),
-        () = run.kill.cancelled() => Ended::Killed,
+        () = deliveries.kill.cancelled() => Ended::Killed,
     }
 }

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{HashSet, VecDeque},
-    sync::Arc,
     time::Duration,
 };
 
@@ -16,28 +15,29 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
-    in_flight::Ticket,
     pace::Pace,
-    report::{RecordedBy, report},
+    report::{RecordedBy, Reporter},
 };
 use crate::{
     Error,
     relay::{
-        Run,
-        connection::{Connection, until_stopped, with_session},
+        connection::{Connection, until_stopped, with_session, with_short_lock_wait},
         scheduler::backoff::Backoff,
+        setup::Setup,
+        state::{
+            context::RunContext,
+            in_flight::{InFlight, Ticket},
+            lanes::Stop,
+        },
         status::health::Operation,
         support::log_limit::LogLimiter,
     },
     row::{lane::LaneKey, postponed::POSTPONED},
-    store::{Fault, Limits, Settlement, Verdict},
+    store::{Fault, Settlement, Verdict},
 };
 
 /// The most outcomes in one settle. It matches the most rows in one claim.
 pub(super) const SETTLE_BATCH: usize = 1_000;
-
-/// The longest wait for a row lock. One locked row must not stall a whole batch.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The delay before retrying a row that can't be settled, because another transaction has locked it or a trigger refuses it. Each try
 /// can make the other rows wait for the lock timeout, so retries are infrequent.
@@ -53,14 +53,17 @@ const UNSTORABLE: &str = "the attempt failed; the text of its error could not be
 /// Settles outcomes until `done` is cancelled. Each row stays in flight, and its lease is renewed, until the database acknowledges the
 /// settle or the lease ends.
 pub(crate) async fn run(
-    run: Arc<Run>,
+    run: &RunContext,
+    in_flight: &InFlight,
+    reporter: &Reporter,
     outcomes: mpsc::UnboundedReceiver<Settlement>,
-    done: CancellationToken,
+    done: &CancellationToken,
 ) {
-    let limits = limits(run.setup.config.store_timeout);
-    let connection = run.connection(limits);
+    let connection = run.connection(with_short_lock_wait(run.setup.config.store_timeout));
     let mut settler = Settler {
-        run: &run,
+        run,
+        in_flight,
+        reporter,
         connection,
         outcomes,
         queue: VecDeque::new(),
@@ -71,20 +74,14 @@ pub(crate) async fn run(
         refusals: LogLimiter::default(),
         pace: Pace::default(),
     };
-    let _ = until_stopped(&done, settler.settle()).await;
+    let _ = until_stopped(done, settler.settle()).await;
     settler.connection.close().await;
 }
 
-/// The timeouts for a session that settles.
-pub(crate) fn limits(timeout: Duration) -> Limits {
-    Limits {
-        lock: LOCK_TIMEOUT.min(timeout / 4),
-        ..timeout.into()
-    }
-}
-
 struct Settler<'a> {
-    run: &'a Run,
+    run: &'a RunContext,
+    in_flight: &'a InFlight,
+    reporter: &'a Reporter,
     connection: Connection,
     outcomes: mpsc::UnboundedReceiver<Settlement>,
     queue: VecDeque<Settlement>,
@@ -152,7 +149,12 @@ impl Settler<'_> {
     async fn rest(&mut self) {
         self.gather();
         self.pace
-            .rest(self.run, &mut self.queue, &mut self.outcomes)
+            .rest(
+                self.run,
+                self.in_flight,
+                &mut self.queue,
+                &mut self.outcomes,
+            )
             .await;
     }
 
@@ -199,15 +201,13 @@ impl Settler<'_> {
     /// Drops the outcomes whose leases ended before they could be recorded. For an ordered topic, also drops the later outcomes of the
     /// same key. Otherwise the lost message would be redelivered after its successors had been settled.
     fn still_held(&mut self, mut batch: Vec<Settlement>, now: Instant) -> Vec<Settlement> {
-        let run = self.run;
+        let (setup, in_flight) = (&self.run.setup, self.in_flight);
         self.lost
-            .retain(|(topic, key)| run.is_restarting(topic, *key));
-        let tickets = batch.iter().map(Settlement::ticket);
-        let mut are_held = run.in_flight.hold(tickets, now).into_iter();
+            .retain(|(topic, key)| is_restarting(setup, in_flight, topic, *key));
+        let tickets = batch.iter().map(Ticket::of);
+        let mut are_held = in_flight.hold(tickets, now).into_iter();
         batch.retain(|settlement| {
-            let follows = settlement
-                .ordered_key()
-                .is_some_and(|at| self.lost.contains(&at));
+            let follows = ordered_key(settlement).is_some_and(|at| self.lost.contains(&at));
             let is_held = are_held.next() == Some(true) && !follows;
             if !is_held {
                 self.lose(settlement);
@@ -218,8 +218,9 @@ impl Settler<'_> {
     }
 
     fn lose(&mut self, settlement: &Settlement) {
-        self.lost.extend(settlement.ordered_key());
-        self.run.lost(settlement.ticket(), settlement.topic);
+        self.lost.extend(ordered_key(settlement));
+        self.reporter
+            .lost(self.in_flight, Ticket::of(settlement), settlement.topic);
     }
 
     /// Settles a batch. If the database refuses it, bisects the batch to isolate the row that is the cause.
@@ -231,7 +232,7 @@ impl Settler<'_> {
             let Err(error) = self.try_to_settle(&batch).await else {
                 continue;
             };
-            match (self.connection.fault(&error), batch[0].fallback()) {
+            match (self.connection.fault(&error), fallback(&batch[0].verdict)) {
                 (Fault::Connection | Fault::Busy | Fault::Storage, _) => {
                     for settlement in &mut batch {
                         settlement.is_resent = true;
@@ -272,8 +273,8 @@ impl Settler<'_> {
             .iter_mut()
             .filter(|parked| parked.first.key.is_some())
         {
-            for later in batch.extract_if(.., |it| it.ordered_key() == parked.first.ordered_key()) {
-                self.run.in_flight.park(later.ticket());
+            for later in batch.extract_if(.., |it| ordered_key(it) == ordered_key(&parked.first)) {
+                self.in_flight.park(Ticket::of(&later));
                 parked.later.push(later);
             }
         }
@@ -313,7 +314,7 @@ impl Settler<'_> {
             settlement.refusals += 1;
         }
         if settlement.refusals < MAX_REFUSALS {
-            self.run.in_flight.park(settlement.ticket());
+            self.in_flight.park(Ticket::of(&settlement));
             self.parked.push(Parked {
                 retry_at: Instant::now() + RETRY_INTERVAL,
                 first: settlement,
@@ -333,14 +334,14 @@ impl Settler<'_> {
             some.as_ref().is_none_or(|some| some.contains(message))
         };
         let (settled, missing) = batch.iter().partition::<Vec<_>, _>(was_settled);
-        let leases = settled.iter().map(|settlement| settlement.ticket());
-        let attempts = self.run.in_flight.remove_all(leases);
+        let leases = settled.iter().map(|settlement| Ticket::of(settlement));
+        let attempts = self.in_flight.remove_all(leases);
         for (settlement, attempt) in settled.into_iter().zip(attempts) {
             if let Some(commit_report) = &settlement.commit_report {
                 commit_report.send(false);
             }
             if let Some(number) = attempt {
-                report(self.run, settlement, RecordedBy::Relay, number);
+                self.reporter.report(settlement, RecordedBy::Relay, number);
             }
         }
         for settlement in missing {
@@ -350,52 +351,53 @@ impl Settler<'_> {
 
     /// Handles a settle that found no row under its fencing token.
     fn miss(&self, settlement: &Settlement) {
-        let ticket = settlement.ticket();
-        if settlement.is_resent || !self.run.in_flight.is_in_tx(ticket) {
-            return self.run.lost(ticket, settlement.topic);
+        let ticket = Ticket::of(settlement);
+        if settlement.is_resent || !self.in_flight.is_in_tx(ticket) {
+            return self.reporter.lost(self.in_flight, ticket, settlement.topic);
         }
         // The handler's own transaction has already settled the row.
         if let Some(commit_report) = &settlement.commit_report {
             commit_report.send(true);
         }
-        if let Some(number) = self.run.in_flight.remove(ticket) {
-            report(self.run, settlement, RecordedBy::Handler, number);
+        if let Some(number) = self.in_flight.remove(ticket) {
+            self.reporter
+                .report(settlement, RecordedBy::Handler, number);
         }
     }
 }
 
-impl Settlement {
-    pub(super) fn ticket(&self) -> Ticket {
-        Ticket {
-            lease: self.lease,
-            index: self.index,
-        }
-    }
+/// Whether this key's lane is being restarted. Delivery then resumes at the first message whose outcome was lost.
+fn is_restarting(setup: &Setup, in_flight: &InFlight, name: &str, key: LaneKey) -> bool {
+    // A relay can have a topic twice: as its only handler, and as a subscriber.
+    setup.ordered.iter().enumerate().any(|(topic, ordered)| {
+        ordered.display_name == name
+            && in_flight.lanes(topic).stopped(key.lane()) == Some(Stop::Lost)
+    })
+}
 
-    /// The message's topic and key, if the topic is ordered.
-    fn ordered_key(&self) -> Option<(&'static str, LaneKey)> {
-        self.key.map(|key| (self.topic, key))
-    }
+/// The message's topic and key, if the topic is ordered.
+fn ordered_key(settlement: &Settlement) -> Option<(&'static str, LaneKey)> {
+    settlement.key.map(|key| (settlement.topic, key))
+}
 
-    /// A fallback verdict that the database may accept after it has refused the original.
-    fn fallback(&self) -> Option<Verdict> {
-        let mut verdict = self.verdict.clone();
-        match &mut verdict {
-            Verdict::Retry { text, .. }
-            | Verdict::Dead { text }
-            | Verdict::Blocked { text, .. }
-            | Verdict::DeadOrdered { text, .. }
-                if text.stored() != UNSTORABLE =>
-            {
-                *text = UNSTORABLE.to_owned().into()
-            }
-            Verdict::PostponedByHandler { text, .. } if text.stored() != POSTPONED => {
-                *text = POSTPONED.to_owned().into()
-            }
-            // If the row can't be deleted, it may still be possible to mark it as delivered.
-            Verdict::Delivered => verdict = Verdict::Kept,
-            _ => return None,
+/// A fallback verdict that the database may accept after it has refused the original.
+fn fallback(refused: &Verdict) -> Option<Verdict> {
+    let mut verdict = refused.clone();
+    match &mut verdict {
+        Verdict::Retry { text, .. }
+        | Verdict::Dead { text }
+        | Verdict::Blocked { text, .. }
+        | Verdict::DeadOrdered { text, .. }
+            if text.stored() != UNSTORABLE =>
+        {
+            *text = UNSTORABLE.to_owned().into()
         }
-        Some(verdict)
+        Verdict::PostponedByHandler { text, .. } if text.stored() != POSTPONED => {
+            *text = POSTPONED.to_owned().into()
+        }
+        // If the row can't be deleted, it may still be possible to mark it as delivered.
+        Verdict::Delivered => verdict = Verdict::Kept,
+        _ => return None,
     }
+    Some(verdict)
 }

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use crate::{
     handler::lease::Lease,
-    relay::{Run, setup::served::Served},
+    relay::{builder::config::Config, setup::served::Served},
     store::Verdict,
 };
 
@@ -29,52 +29,50 @@ macro_rules! span {
     };
 }
 
-impl Run {
-    /// The span of a handler's call with one message. The handler's own log lines appear in it.
-    pub(super) fn delivery_span(&self, served: &Served, id: Uuid, attempt: u32) -> Span {
-        let conventions = self.setup.config.otel_conventions.then_some(());
-        span!(
-            "outbox.delivery", "process", served, conventions,
-            otel.kind = "consumer",
-            %id, topic = served.display_name, handler = served.handler, attempt,
-            messaging.message.id = conventions.map(|()| id.to_string())
-        )
-    }
+/// The span of a handler's call with one message. The handler's own log lines appear in it.
+pub(super) fn delivery_span(config: &Config, served: &Served, id: Uuid, attempt: u32) -> Span {
+    let conventions = config.otel_conventions.then_some(());
+    span!(
+        "outbox.delivery", "process", served, conventions,
+        otel.kind = "consumer",
+        %id, topic = served.display_name, handler = served.handler, attempt,
+        messaging.message.id = conventions.map(|()| id.to_string())
+    )
+}
 
-    /// The span of a handler's call with a batch.
-    pub(super) fn batch_span(&self, served: &Served, attempt: u32, messages: usize) -> Span {
-        let conventions = self.setup.config.otel_conventions.then_some(());
-        span!(
-            "outbox.delivery",
-            "process",
-            served,
-            conventions,
-            otel.kind = "consumer",
-            topic = served.display_name,
-            handler = served.handler,
-            attempt,
-            messages,
-            messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
-        )
-    }
+/// The span of a handler's call with a batch.
+pub(super) fn batch_span(config: &Config, served: &Served, attempt: u32, messages: usize) -> Span {
+    let conventions = config.otel_conventions.then_some(());
+    span!(
+        "outbox.delivery",
+        "process",
+        served,
+        conventions,
+        otel.kind = "consumer",
+        topic = served.display_name,
+        handler = served.handler,
+        attempt,
+        messages,
+        messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
+    )
+}
 
-    /// The span of a sink's call.
-    pub(super) fn forward_span(&self, served: &Served, messages: usize) -> Span {
-        let conventions = self.setup.config.otel_conventions.then_some(());
-        // Messages carry their publisher's trace context, not this span's. The conventions give such a send the kind `client`.
-        let kind = conventions.map_or("producer", |()| "client");
-        span!(
-            "outbox.forward",
-            "send",
-            served,
-            conventions,
-            otel.kind = kind,
-            topic = served.display_name,
-            sink = served.handler,
-            messages,
-            messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
-        )
-    }
+/// The span of a sink's call.
+pub(super) fn forward_span(config: &Config, served: &Served, messages: usize) -> Span {
+    let conventions = config.otel_conventions.then_some(());
+    // Messages carry their publisher's trace context, not this span's. The conventions give such a send the kind `client`.
+    let kind = conventions.map_or("producer", |()| "client");
+    span!(
+        "outbox.forward",
+        "send",
+        served,
+        conventions,
+        otel.kind = kind,
+        topic = served.display_name,
+        sink = served.handler,
+        messages,
+        messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
+    )
 }
 
 fn subscriber(served: &Served) -> Option<&'static str> {

@@ -7,12 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
-use super::leased::Leased;
+use super::{Deliveries, leased::Leased};
 use crate::{
     handler::{Decision, Failed, Outcome},
     lifecycle::{LONGEST_DELAY, Retry},
     relay::{
-        Run,
         scheduler::{
             availability::{Admitted, FIRST_WAIT},
             step_back::Reason,
@@ -31,7 +30,7 @@ const UNCOMMITTED: &str = "the handler settled the message in a transaction that
 const INTERRUPTED: &str =
     "the relay shut down, and interrupted the call at the end of its grace period";
 
-impl Run {
+impl Deliveries {
     /// The verdict for a handler's result. `chance` returns the jitter for a retry, from 0 to 1.
     pub(super) fn judge(
         &self,
@@ -50,7 +49,7 @@ impl Run {
         if served.availability.answered(admitted, id, is_success) {
             let operation = Operation::Delivering(served.name);
             let works = Ok::<_, String>(());
-            self.setup.health_state.note(operation, works);
+            self.run.setup.health_state.note(operation, works);
         }
         match outcome.0 {
             // This verdict applies only if the transaction has not committed; see `AttemptEnd::Undecided`.
@@ -78,7 +77,7 @@ impl Run {
             Decision::RetryAfter(delay) => delay,
             _ => Duration::ZERO,
         };
-        let why = self.setup.error_texts.of(&failed.text);
+        let why = self.run.setup.error_texts.of(&failed.text);
         let left = failed.until.map(|until| {
             let left = until.duration_since(SystemTime::now()).unwrap_or_default();
             left.min(served.max_unavailable)
@@ -98,7 +97,9 @@ impl Run {
         match self.postponed(served, leased, delay, why) {
             // A drain does not see a delayed row again, but needs one for its trial. `Leased::settle` releases a row without a delay.
             Verdict::Postpone { why, .. }
-                if delay == FIRST_WAIT && !served.retry.is_ordered && self.awaits_trial(served) =>
+                if delay == FIRST_WAIT
+                    && !served.retry.is_ordered
+                    && self.run.awaits_trial(served) =>
             {
                 Verdict::Postpone {
                     delay: Duration::ZERO,
@@ -118,7 +119,7 @@ impl Run {
         why: String,
     ) -> Verdict {
         let operation = Operation::Delivering(served.name);
-        self.setup.health_state.note(operation, Err(&why));
+        self.run.setup.health_state.note(operation, Err(&why));
         leased.attempt_end = AttemptEnd::Failed(AttemptFailure::Outage(delay));
         // A peer need not wait for the end of this relay's outage.
         leased.uncounted(
@@ -141,7 +142,7 @@ impl Run {
     ) -> Verdict {
         // The detail may quote the payload, which must not be stored unencrypted.
         let detail = failed.detail.as_deref().filter(|_| !leased.was_sealed);
-        let text = self.setup.error_texts.with_detail(&failed.text, detail);
+        let text = self.run.setup.error_texts.with_detail(&failed.text, detail);
         let attempt = leased.row.attempts;
         if let Some(delay) = failed.postponed_by {
             return Verdict::PostponedByHandler {
@@ -163,7 +164,7 @@ impl Run {
 impl Leased {
     /// The verdict for a payload that this build cannot read.
     pub(super) fn undecodable(&mut self, why: &str) -> Verdict {
-        let text = self.run.setup.error_texts.of(why).into();
+        let text = self.setup().error_texts.of(why).into();
         self.counted(Verdict::Dead { text })
     }
 
@@ -216,10 +217,10 @@ impl Leased {
     }
 
     fn has_stepped_back(&self) -> bool {
-        self.run.peers.step_back(self.route).reason() == Some(Reason::Failures)
+        self.deliveries.peers.step_back(self.route).reason() == Some(Reason::Failures)
     }
 
     fn retry(&self) -> &Retry {
-        &self.run.setup.served[self.route].retry
+        &self.served().retry
     }
 }

@@ -2,13 +2,10 @@
 //!
 //! Any relay that serves one subscriber fans out for all of them, so that no service depends on another service's relay running.
 
-mod renames;
-pub(super) mod subscribed;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Arc, atomic::Ordering},
+    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -17,15 +14,16 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
-    Mode, Run,
-    claim::watermarks::Watermarks,
+    Mode,
     connection::{Connection, until_stopped, with_session, within},
-    run::{
-        activity::Task,
-        polling::{Idled, Poller, Step},
-    },
+    scheduler::watermarks::Watermarks,
+    setup::Setup,
+    state::{activity::Task, context::RunContext, peers::Peers, wake::Wake},
     status::health::Operation,
-    wake::watch::Watch,
+    task::{
+        polling::{self, Idled, Poller, Step},
+        watch::Watch,
+    },
 };
 use crate::{
     Error,
@@ -34,7 +32,7 @@ use crate::{
 };
 
 /// Waits until a topic has subscribers, and then fans out messages until `done` is cancelled.
-pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
+pub(super) async fn run(run: &RunContext, peers: &Peers, wake: &Wake, done: &CancellationToken) {
     let subscribed = &run.setup.subscribed;
     let mut changes = subscribed.changes();
     while subscribed.published().is_empty() {
@@ -44,9 +42,9 @@ pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
         }
         run.activity.busy(Task::FanningOut);
     }
-    let mut task = FanningOut::new(&run, changes);
-    let polling = run.poll(&mut task, &done);
-    let _ = until_stopped(&done, polling).await;
+    let mut task = FanningOut::new(run, peers, wake, changes);
+    let polled = polling::poll(run, &mut task, done);
+    let _ = until_stopped(done, polled).await;
     task.connection.close().await;
 }
 
@@ -55,15 +53,14 @@ const POOL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether this relay may fan out messages. If all its handlers are unnamed, its startup checks did not require the privileges
 /// for fan-out. If it lacks them, it leaves fan-out to other relays.
-pub(super) async fn may_fan_out(run: &Run) -> Result<bool, Error> {
-    if run.setup.subscribed.has_names() {
+pub(super) async fn may_fan_out(setup: &Setup) -> Result<bool, Error> {
+    if setup.subscribed.has_names() {
         return Ok(true);
     }
     let uses = Uses {
         subscribes: true,
         ..Uses::default()
     };
-    let setup = &run.setup;
     let lacking =
         match tokio::time::timeout(POOL_TIMEOUT, setup.store.missing_privileges(uses)).await {
             Ok(Ok(lacking)) => lacking,
@@ -94,12 +91,12 @@ pub(super) async fn may_fan_out(run: &Run) -> Result<bool, Error> {
 }
 
 /// Fans out all messages that are currently due.
-pub(super) async fn drain(run: &Run) {
+pub(super) async fn drain(run: &RunContext, peers: &Peers, wake: &Wake) {
     if run.setup.subscribed.published().is_empty() {
         return;
     }
-    let mut task = FanningOut::new(run, run.setup.subscribed.changes());
-    if let Err(error) = run.poll(&mut task, &run.stop).await {
+    let mut task = FanningOut::new(run, peers, wake, run.setup.subscribed.changes());
+    if let Err(error) = polling::poll(run, &mut task, &run.stop).await {
         run.fail_at_the_end(error);
     }
     task.connection.close().await;
@@ -115,9 +112,11 @@ const UNPROBED_FOR: Duration = Duration::from_secs(1);
 const MOST: u32 = 1_000;
 
 struct FanningOut<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
+    peers: &'r Peers,
+    wake: &'r Wake,
     connection: Connection,
-    watch: Watch,
+    watch: Watch<'r>,
     /// Signals that a topic has gained or lost subscribers.
     changes: watch::Receiver<Vec<&'static str>>,
     /// The result of [`may_fan_out`], once it is known.
@@ -144,10 +143,10 @@ impl Poller for FanningOut<'_> {
 
     async fn step(&mut self) -> Result<Step, Error> {
         if self.is_allowed.is_none() {
-            self.is_allowed = Some(may_fan_out(self.run).await?);
+            self.is_allowed = Some(may_fan_out(&self.run.setup).await?);
         }
         if self.is_allowed == Some(false) {
-            self.run.peers.cannot_fan_out.store(true, Ordering::Relaxed);
+            self.peers.cannot_fan_out.store(true, Ordering::Relaxed);
         } else if !self.all_announced().await? {
             self.all_due().await?;
             (self.probed_at, self.probe_at) = (Instant::now(), None);
@@ -165,11 +164,11 @@ impl Poller for FanningOut<'_> {
         loop {
             let reasons = tokio::select! {
                 biased;
-                () = run.wake.fan_out_poll(self.probed_at, run.setup.config.poll_interval) => break,
+                () = self.wake.fan_out_poll(self.probed_at, run.setup.config.poll_interval) => break,
                 () = tokio::time::sleep_until(probe_at.unwrap_or(self.probed_at)), if probe_at.is_some() => break,
                 _ = self.changes.changed() => break,
-                reasons = run.wake.fan_out.next() => reasons,
-                () = self.watch.committed(run, &mut self.connection) => break,
+                reasons = self.wake.fan_out.next() => reasons,
+                () = self.watch.committed(&mut self.connection) => break,
             };
             if reasons.look {
                 break;
@@ -198,12 +197,19 @@ impl Poller for FanningOut<'_> {
 }
 
 impl<'r> FanningOut<'r> {
-    fn new(run: &'r Run, changes: watch::Receiver<Vec<&'static str>>) -> Self {
+    fn new(
+        run: &'r RunContext,
+        peers: &'r Peers,
+        wake: &'r Wake,
+        changes: watch::Receiver<Vec<&'static str>>,
+    ) -> Self {
         let config = &run.setup.config;
         Self {
             run,
+            peers,
+            wake,
             connection: run.connection(config.store_timeout).reporting_moves(),
-            watch: Watch::new(run),
+            watch: Watch::new(&run.setup, wake),
             changes,
             is_allowed: None,
             routes: Vec::new(),
@@ -233,7 +239,7 @@ impl<'r> FanningOut<'r> {
         for route in announced {
             let messages = self.next_of(route, false).await?;
             if messages > 0 && !self.run.is_notified() {
-                self.run.wake.claims.look();
+                self.wake.claims.look();
             }
             if messages == 0 || messages >= u64::from(self.limit) || !self.refused.is_empty() {
                 return Ok(false);
@@ -284,8 +290,8 @@ impl<'r> FanningOut<'r> {
                 return failed.into_values().next().map_or(Ok(()), Err);
             }
             run.activity.busy(Task::FanningOut);
-            run.wake.fanned_out();
-            run.wake.claims.look();
+            self.wake.fanned_out();
+            self.wake.claims.look();
             let is_complete = may_be_complete
                 && self.limit == MOST
                 && fanned_out < u64::from(MOST)

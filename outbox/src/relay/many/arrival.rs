@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::{
     DatabasePool, Error,
     error::Context as _,
-    relay::{Setup, connection::with_session},
+    relay::{connection::with_session, setup::Setup},
     store::{self, Subscription, Table},
 };
 

@@ -25,16 +25,17 @@ use tokio_util::{
 };
 
 use super::{
-    Many, OneOfMany,
+    Many,
     arrival::{Arrival, POLLS_FOR_OTHERS},
 };
 use crate::{
     DatabasePool, Error,
     handler::origin::Origin,
     relay::{
-        Common, Counts, Health, Mode, Run, Setup,
-        connection::{SharedSessions, within},
-        deliver::settle,
+        Counts, Health, Mode,
+        connection::{SharedSessions, with_short_lock_wait, within},
+        run::{Common, Run},
+        setup::{Setup, assemble::setup_of, one_of_many::OneOfMany},
         status::health::Operation,
         support::{spawn_boxed, unwrapped},
     },
@@ -266,7 +267,7 @@ impl Turns {
             if let Ok(done) = timeout(TICK, &mut wait).await {
                 return done;
             }
-            match run.in_flight.is_empty() {
+            match run.admission.in_flight.is_empty() {
                 true => self.end(&run).await,
                 false => self.report(&run),
             }
@@ -277,7 +278,7 @@ impl Turns {
     /// Returns the current run, or starts a new one, and allows it to claim.
     async fn begin(&mut self) -> Result<Arc<Run>, Error> {
         let setup = match &self.running {
-            Some(running) => Arc::clone(&running.run.setup),
+            Some(running) => Arc::clone(&running.run.context.setup),
             None => self.checked_setup().await?,
         };
         allow_claims(&setup, true).await;
@@ -297,17 +298,18 @@ impl Turns {
 
     async fn turn(&self, run: &Run) -> Ended {
         let (began, mut was_idle) = (Instant::now(), false);
-        let is_stuck = || !run.setup.health_state.is_well() && !run.activity.has_claimed();
-        let is_idle = || run.activity.is_idle() && run.in_flight.is_empty();
+        let is_stuck =
+            || !run.context.setup.health_state.is_well() && !run.context.activity.has_claimed();
+        let is_idle = || run.context.activity.is_idle() && run.admission.in_flight.is_empty();
         loop {
             sleep(TICK).await;
             self.report(run);
             // The run must be idle twice in a row, because one of its tasks may just have woken another.
             let stays_idle = std::mem::replace(&mut was_idle, is_idle()) && was_idle;
             let is_over = (began.elapsed() >= TURN || is_stuck())
-                && run.activity.has_looked()
+                && run.context.activity.has_looked()
                 && self.database.others_wait();
-            allow_claims(&run.setup, !stays_idle && !is_over).await;
+            allow_claims(&run.context.setup, !stays_idle && !is_over).await;
             let has_panicked = self
                 .running
                 .as_ref()
@@ -317,6 +319,7 @@ impl Turns {
             }
             if is_over
                 && !run
+                    .context
                     .setup
                     .served
                     .iter()
@@ -329,10 +332,10 @@ impl Turns {
 
     /// Ends a run that has nothing in flight, and closes its connection.
     async fn end(&mut self, run: &Run) {
-        run.stop.cancel();
+        run.context.stop.cancel();
         self.join().await;
         self.report(run);
-        if run.activity.has_claimed() {
+        if run.context.activity.has_claimed() {
             self.empty_claims = 0;
         }
         run.close_connections().await;
@@ -377,10 +380,12 @@ impl Turns {
     fn new_setup(&self) -> Result<Setup, Error> {
         let of_relay = &self.many.setup;
         let outbox = of_relay.outbox.in_table(self.origin.place().clone());
-        let mut setup =
-            self.many
-                .builder
-                .setup(of_relay.state.clone(), outbox, &*self.database.pool)?;
+        let mut setup = setup_of(
+            &self.many.builder,
+            of_relay.state.clone(),
+            outbox,
+            &*self.database.pool,
+        )?;
         // All routes of a handler share one limiter.
         let mut limiters = HashMap::new();
         for (served, of_relay) in setup.served.iter_mut().zip(&of_relay.served) {
@@ -396,14 +401,14 @@ impl Turns {
             origin: self.origin.clone(),
             has_turn: watch::Sender::new(false),
             claiming: RwLock::default(),
-            session: SharedSessions::single(settle::limits(setup.config.store_timeout)),
+            session: SharedSessions::single(with_short_lock_wait(setup.config.store_timeout)),
         });
         Ok(setup)
     }
 
     /// Reports the outbox's first failing operation in the relay's health.
     fn report(&self, run: &Run) {
-        let trouble = match run.setup.health_state.health() {
+        let trouble = match run.context.setup.health_state.health() {
             Health::Degraded(troubles) => troubles.into_iter().next(),
             _ => None,
         };

@@ -14,32 +14,22 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use tokio::sync::{RwLock, watch};
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Common, Counts, Mode, Setup,
+    Counts, Mode,
     builder::AnyBuilder,
-    connection::SharedSessions,
+    run::Common,
+    setup::Setup,
     status::health::Operation,
     support::{locked, spawn_tracked},
 };
 use crate::{
     Error,
-    handler::origin::Origin,
     row::route::{Queue, Route, Variant},
     store::Wanted,
 };
-
-/// The additional state in the setup of an outbox that is one of many.
-pub(super) struct OneOfMany {
-    pub(super) origin: Origin,
-    pub(super) session: Arc<SharedSessions>,
-    /// Whether the outbox's run may claim.
-    pub(super) has_turn: watch::Sender<bool>,
-    /// Each task holds a read lock while it claims, so that the end of a turn can wait for claims in progress.
-    pub(super) claiming: RwLock<()>,
-}
 
 /// One run of a relay that serves many outboxes.
 struct Many {

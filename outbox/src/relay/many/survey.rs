@@ -19,8 +19,7 @@ use crate::{
     relay::{
         Mode,
         builder::outboxes::{OtherDatabase, Tables},
-        connection::{Connection, server::ServerTracker, with_session},
-        deliver::settle,
+        connection::{Connection, server::ServerTracker, with_session, with_short_lock_wait},
         status::health::Operation,
         upkeep::purge,
     },
@@ -103,7 +102,7 @@ impl<'m> Survey<'m> {
                 store,
                 ServerTracker::new(config, pool.handle().provider()),
                 Arc::clone(&many.setup.breaks),
-                settle::limits(config.store_timeout),
+                with_short_lock_wait(config.store_timeout),
             ),
             members: BTreeMap::new(),
             refused: BTreeSet::new(),

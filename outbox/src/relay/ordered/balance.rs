@@ -11,7 +11,7 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder, fan_out::Readers, maintain::TopicLane};
+use super::{LaneHolder, fan_out::Readers, maintain::TopicLane, topic::Lane};
 use crate::{
     Error,
     relay::{Mode, connection::with_session, scheduler::lane_share::LaneShare},
@@ -49,7 +49,7 @@ impl LaneHolder<'_> {
     pub(super) fn declined_lanes(&self, topic: usize) -> [bool; LANES] {
         match self.topics[topic].readers {
             Readers::One => self
-                .run
+                .admission
                 .peers
                 .step_back(self.run.setup.ordered[topic].first)
                 .declined_lanes(),
@@ -60,7 +60,7 @@ impl LaneHolder<'_> {
 
     /// The topic whose lanes this one should hold. Topics that different relays serve are balanced separately.
     fn leader(&self, topic: usize) -> Option<usize> {
-        let members = &self.groups[self.run.ordered_topics[topic].group()?].members;
+        let members = &self.groups[self.ordered.topics[topic].group()?].members;
         let leader = members.iter().copied().find(|it| self.is_served(*it))?;
         let (holding, declines) = (&self.topics[topic], |topic| {
             self.declined_lanes(topic).contains(&true)
@@ -96,7 +96,7 @@ impl LaneHolder<'_> {
             holding.keeps_surplus_until = holding.keeps_surplus_until.max(now + kept_for);
             match why {
                 Vacancy::Declined => self
-                    .run
+                    .admission
                     .peers
                     .step_back(self.run.setup.ordered[topic].first)
                     .took_back(lane),
@@ -187,7 +187,11 @@ impl LaneHolder<'_> {
 
     /// Updates the fair share of every topic, from a view of at most this age.
     async fn count_relays(&mut self, max_age: Duration) -> Result<(), Error> {
-        let view = self.run.view(&mut self.connection, max_age).await?;
+        let view = self
+            .admission
+            .peers
+            .view(&mut self.connection, max_age)
+            .await?;
         if self.counted_at.replace(view.read_at) == Some(view.read_at) {
             return Ok(());
         }
@@ -244,7 +248,7 @@ impl LaneHolder<'_> {
             let mut in_flight = [0; LANES];
             for (_, member) in topics.iter().filter(|it| it.0.unwrap_or(it.1) == topic) {
                 (0..LANES).for_each(|lane| {
-                    in_flight[lane] += self.run.ordered_topics[*member].lanes.in_flight(lane)
+                    in_flight[lane] += self.ordered.topics[*member].lanes.in_flight(lane)
                 });
             }
             self.choose_surplus(topic, in_flight, &mut left);
@@ -279,7 +283,7 @@ impl LaneHolder<'_> {
     ) {
         let (may_release, declined) = (self.may_release(topic), self.declined_lanes(topic));
         let may_be_sound = self
-            .run
+            .admission
             .peers
             .step_back(self.run.setup.ordered[topic].first)
             .has_few_failures();

@@ -7,9 +7,9 @@ use std::{
 
 use tokio::{sync::oneshot, time::Instant};
 
+use super::deliver::OrderedDeliveries;
 use crate::{
     relay::{
-        Run,
         deliver::{call, leased::Leased, rows::Joining},
         support::{locked, spawn_tracked},
     },
@@ -30,7 +30,7 @@ impl Gathered {
 /// Delivers a message of an ordered topic in a batch with messages of other keys. Returns the message and its verdict, or `None` if
 /// its lease was lost or the relay has to stop.
 pub(super) async fn joined(
-    run: &Arc<Run>,
+    ordered: &Arc<OrderedDeliveries>,
     topic: usize,
     leased: Box<Leased>,
     callee: Callee,
@@ -38,21 +38,25 @@ pub(super) async fn joined(
 ) -> Option<(Box<Leased>, Verdict)> {
     let (judged, verdict) = oneshot::channel();
     let is_first = {
-        let mut gathered = run.ordered_topics[topic].gathered.all();
+        let mut gathered = ordered.topics[topic].gathered.all();
         gathered.push(Joining::new(leased, claimed_at, Some(judged)));
         gathered.len() == 1
     };
     if is_first {
-        spawn_tracked(&run.deliveries, leave(Arc::clone(run), topic, callee));
+        spawn_tracked(
+            &ordered.deliveries.tasks,
+            leave(Arc::clone(ordered), topic, callee),
+        );
     }
     verdict.await.ok()
 }
 
 /// Starts the calls for all gathered messages.
-async fn leave(run: Arc<Run>, topic: usize, callee: Callee) {
+async fn leave(ordered: Arc<OrderedDeliveries>, topic: usize, callee: Callee) {
     // The keys of one claim, or of one finished call, arrive in quick succession. Yield so that they join this batch.
     tokio::task::yield_now().await;
-    let gathered = mem::take(&mut *run.ordered_topics[topic].gathered.all());
-    let served = &run.setup.served[run.setup.ordered[topic].first];
-    call::spawn(&run.deliveries, served, callee, gathered);
+    let gathered = mem::take(&mut *ordered.topics[topic].gathered.all());
+    let setup = &ordered.deliveries.run.setup;
+    let served = &setup.served[setup.ordered[topic].first];
+    call::spawn(&ordered.deliveries.tasks, served, callee, gathered);
 }

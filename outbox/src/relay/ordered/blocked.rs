@@ -6,13 +6,13 @@ use std::collections::hash_map::Entry;
 use tokio::time::Instant;
 
 use super::{
-    LaneHolder, Step,
+    LaneHolder,
     fan_out::Readers,
     fetch::{ClaimKind, number_of},
 };
 use crate::{
     Error,
-    relay::scheduler::capacity::Room,
+    relay::{scheduler::capacity::Room, task::polling::Step},
     row::lane::{LANES, LaneKey},
     store::Scan,
 };
@@ -68,7 +68,7 @@ impl LaneHolder<'_> {
         let holding = &mut self.topics[topic];
         holding.last_key = asked.last().copied();
         if kind == ClaimKind::Suspect {
-            self.run.ordered_topics[topic].remove_suspect(keys[0]);
+            self.ordered.topics[topic].remove_suspect(keys[0]);
         }
         let Some(claimed) = self.claim(topic, scans, &room, kind).await? else {
             return Ok(true);

@@ -9,25 +9,48 @@ use tokio::time::Instant;
 
 use super::{
     batches::joined,
-    group::gate::Cleared,
+    group::gate::{Cleared, Gate},
     keys::{Blocked, InOrder, TopicState},
-    lanes::Stop,
 };
 use crate::{
     relay::{
         Mode,
         deliver::{
+            Deliveries,
             run_handler::{End, attempt},
             workers::Job,
         },
+        state::lanes::Stop,
     },
     router::Work,
     row::lane::LaneKey,
     store::Verdict,
 };
 
+/// What the deliveries of ordered topics need beyond those of other topics.
+pub(crate) struct OrderedDeliveries {
+    pub(super) deliveries: Arc<Deliveries>,
+    /// In the order of `Setup::ordered`.
+    pub(crate) topics: Vec<TopicState>,
+    /// Holds back the messages that have an earlier one in another topic of their order group.
+    pub(crate) gate: Gate,
+}
+
+impl OrderedDeliveries {
+    pub(crate) fn new(deliveries: &Arc<Deliveries>) -> Arc<Self> {
+        let topics = 0..deliveries.run.setup.ordered.len();
+        let lanes = topics.map(|topic| deliveries.in_flight.lanes(topic));
+        Arc::new(Self {
+            deliveries: Arc::clone(deliveries),
+            topics: lanes.map(TopicState::new).collect(),
+            gate: Gate::default(),
+        })
+    }
+}
+
 /// The job of delivering one key's messages, starting with `first`.
 pub(crate) struct KeyDelivery {
+    pub(super) ordered: Arc<OrderedDeliveries>,
     pub(super) topic: usize,
     pub(super) key: LaneKey,
     pub(super) first: InOrder,
@@ -35,27 +58,30 @@ pub(crate) struct KeyDelivery {
 
 impl Job for KeyDelivery {
     fn run(self) -> impl Future<Output = ()> + Send {
-        deliver(self.topic, self.key, self.first)
+        deliver(self.ordered, self.topic, self.key, self.first)
     }
 }
 
 /// Starts delivering a row that the test kit has claimed.
 #[cfg(feature = "testing")]
 pub(in crate::relay) fn spawn_one(
-    run: &Arc<crate::relay::Run>,
+    ordered: &Arc<OrderedDeliveries>,
     topic: usize,
     row: crate::store::OrderedRow,
 ) {
-    let rows = super::start::lease_all(run, topic, vec![row], 1, Instant::now());
-    for (key, first) in run.ordered_topics[topic].add(rows, false) {
-        run.deliveries.spawn(deliver(topic, key, first));
+    let rows = super::start::lease_all(ordered, topic, vec![row], 1, Instant::now());
+    for (key, first) in ordered.topics[topic].add(rows, false) {
+        ordered
+            .deliveries
+            .tasks
+            .spawn(deliver(Arc::clone(ordered), topic, key, first));
     }
 }
 
 /// Delivers the waiting rows of one key until one fails or none are left.
-async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
-    let run = Arc::clone(&first.leased.run);
-    let (ordered, state) = (&run.setup.ordered[topic], &run.ordered_topics[topic]);
+async fn deliver(all: Arc<OrderedDeliveries>, topic: usize, key: LaneKey, first: InOrder) {
+    let run = &all.deliveries.run;
+    let (ordered, state) = (&run.setup.ordered[topic], &all.topics[topic]);
     let guard = KeyGuard { state, key };
     let mut first = Some(first);
     let is_grouped = run.setup.subscribed.is_grouped(ordered.queue.topic);
@@ -68,7 +94,7 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
         } = next;
         let work = run.setup.served[leased.route].work;
         let mut held_back = match is_grouped {
-            true => Box::pin(cleared.check(topic, key, &mut leased)).await,
+            true => Box::pin(cleared.check(&all, topic, key, &mut leased)).await,
             false => None,
         };
         if needs_isolation && held_back.is_none() {
@@ -81,7 +107,7 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
         }
         let judged = match (held_back, work) {
             (Some(verdict), _) => Some((leased, verdict)),
-            (None, Work::Many(callee)) => joined(&run, topic, leased, callee, claimed_at).await,
+            (None, Work::Many(callee)) => joined(&all, topic, leased, callee, claimed_at).await,
             (None, Work::One(start)) => match attempt(&mut leased, start, claimed_at).await {
                 End::Verdict(verdict) => Some((leased, verdict)),
                 End::LeaseLost => None,

@@ -4,7 +4,10 @@ use std::{collections::HashSet, time::Duration};
 
 use uuid::Uuid;
 
-use super::{Claimed, LaneHolder, fetch::number_of};
+use super::{
+    LaneHolder,
+    fetch::{Claimed, number_of},
+};
 use crate::{
     Error,
     relay::{
@@ -90,7 +93,7 @@ impl LaneHolder<'_> {
         let has_handler = ordered.part == (Part::Published { has_handler: true });
         let readers = match (is_shared, self.topics[topic].readers) {
             (false, _) => Ok(Readers::One),
-            (true, Readers::One) => may_fan_out(run).await.map(|may| {
+            (true, Readers::One) => may_fan_out(setup).await.map(|may| {
                 if may {
                     Readers::Several
                 } else {
@@ -140,7 +143,7 @@ impl LaneHolder<'_> {
         let (ordered, holding) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
         let blocked = match from_queue {
             true => HashSet::new(),
-            false => self.run.ordered_topics[topic].blocked(),
+            false => self.ordered.topics[topic].blocked(),
         };
         let first = scans.first().map(|scan| (scan.number, scan.blocked_key));
         let next = OrderedClaim {
@@ -168,7 +171,7 @@ impl LaneHolder<'_> {
         };
         let rows = usize::try_from(fanned_out?).unwrap_or(usize::MAX);
         if rows > 0 {
-            self.run.wake.fanned_out();
+            self.wake.fanned_out();
         }
         let mut claimed = Claimed::default();
         if let Some((lane, key)) = first {

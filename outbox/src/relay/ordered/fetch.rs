@@ -6,11 +6,10 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    LaneHolder, Step, Topic,
+    LaneHolder,
     fan_out::Readers,
-    lanes::Stop,
     start::lease_all,
-    topic::{ClaimedBy, LastTurn},
+    topic::{ClaimedBy, LastTurn, Topic},
 };
 use crate::{
     Error,
@@ -18,6 +17,8 @@ use crate::{
         Mode,
         connection::with_session,
         scheduler::{availability::FIRST_WAIT, capacity::Room, lane_prefetch::LanePrefetch},
+        state::lanes::Stop,
+        task::polling::Step,
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, OrderedClaim, Scan},
@@ -63,7 +64,7 @@ pub(super) fn number_of(rows: usize) -> u32 {
 impl LaneHolder<'_> {
     /// Claims from the lanes and key queues that have due rows.
     pub(super) async fn claim_due(&mut self, topic: usize) -> Result<Step, Error> {
-        let state = &self.run.ordered_topics[topic];
+        let state = &self.ordered.topics[topic];
         let Topic {
             backoffs, lanes, ..
         } = &mut self.topics[topic];
@@ -78,7 +79,7 @@ impl LaneHolder<'_> {
             return Ok(Step::Idle(None));
         }
         let mut round = Step::Idle(None);
-        let mut blocked_keys = state.due(&self.run.in_flight, Instant::now());
+        let mut blocked_keys = state.due(&self.admission.in_flight, Instant::now());
         // A drain may have to wait for a key's trial.
         let has_due_keys =
             blocked_keys.has_any() || (self.run.mode == Mode::Drain && blocked_keys.next.is_some());
@@ -105,7 +106,7 @@ impl LaneHolder<'_> {
         };
         if probes {
             round = self.probe(topic).await?;
-            blocked_keys = state.due(&self.run.in_flight, Instant::now());
+            blocked_keys = state.due(&self.admission.in_flight, Instant::now());
         }
         if self.topics[topic].is_paused {
             return Ok(round);
@@ -146,7 +147,7 @@ impl LaneHolder<'_> {
             // The claims may have stopped at rows without a lane, which only a probe finds.
             return Ok(Step::Again);
         }
-        let refilled = self.run.refilled(self.run.setup.ordered[topic].first);
+        let refilled = self.admission.refilled(self.run.setup.ordered[topic].first);
         Ok(match refilled {
             Some(refilled) => round.and(Step::Idle(Some(refilled))),
             None => round,
@@ -246,7 +247,7 @@ impl LaneHolder<'_> {
         let holding = &self.topics[topic];
         let has_taken_all = holding.due.is_empty() && holding.last_turn == LastTurn::Rows;
         self.woken_before
-            .filter(|_| has_taken_all && self.is_trickle() && self.run.skips_second_probe())
+            .filter(|_| has_taken_all && self.is_trickle() && self.wake.skips_second_probe())
     }
 
     pub(super) fn is_trickle(&self) -> bool {
@@ -261,7 +262,7 @@ impl LaneHolder<'_> {
     /// Records that a claim from lanes has returned rows, and whether it was the first of this step.
     pub(super) fn cool_down_after(&mut self, sent: Instant, is_first: bool) {
         if self.run.mode == Mode::Serve {
-            let is_notified = self.is_notified || self.run.wake.lanes.is_notified();
+            let is_notified = self.is_notified || self.wake.lanes.is_notified();
             // A few rows do not make the task busy just because they belong to several topics.
             if is_first || !self.is_trickle() {
                 self.cooldown.claimed(Instant::now(), is_notified);
@@ -313,7 +314,7 @@ impl LaneHolder<'_> {
         if self.confine(topic, error, is_repeated)? != Fault::Locked && !fans_out {
             // The claim may have committed, and returned a row that can't be read.
             for (lane, _) in asked {
-                self.run.ordered_topics[topic].lanes.stop(lane, Stop::Lost);
+                self.ordered.topics[topic].lanes.stop(lane, Stop::Lost);
             }
         }
         self.renew_lanes().await.map(|()| None)
@@ -334,7 +335,7 @@ impl LaneHolder<'_> {
         let claim = OrderedClaim {
             relay: self.run.id,
             held_by: self.topics[topic].token,
-            in_flight: self.run.ordered_topics[topic].rows_of(&self.run.in_flight, &scans),
+            in_flight: self.ordered.topics[topic].rows_of(&self.admission.in_flight, &scans),
             queue: ordered.queue,
             scans,
             limit: number_of(room.rows),
@@ -349,7 +350,7 @@ impl LaneHolder<'_> {
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim_in_order(&claim))?;
         self.count_claim(rows.len());
-        self.run.wake.claimed(rows.iter().map(|it| &it.row));
+        self.wake.claimed(rows.iter().map(|it| &it.row));
         if !rows.is_empty() {
             // The topics that find no room after this one go first in the next round.
             self.first_topic = (topic + 1) % self.topics.len();
@@ -361,7 +362,7 @@ impl LaneHolder<'_> {
         }
         served.limiter.demand.end_wait();
         let mut claimed = Claimed {
-            is_cut: self.run.budgets[ordered.first]
+            is_cut: self.admission.budgets[ordered.first]
                 .claimed(rows.iter().map(|it| it.row.bytes()), claim.bytes),
             ..Claimed::default()
         };
@@ -379,7 +380,7 @@ impl LaneHolder<'_> {
                 watermark.claimed(last, snapshot);
             }
         }
-        let mut rows = lease_all(self.run, topic, rows, room.filling, sent);
+        let mut rows = lease_all(self.ordered, topic, rows, room.filling, sent);
         if kind == ClaimKind::Suspect
             && let [(_, row)] = &mut *rows
             && row.needs_isolation
@@ -390,7 +391,7 @@ impl LaneHolder<'_> {
                 session.mark_isolated(lease)
             })?;
             row.needs_isolation = false;
-            self.run.isolated_run_started();
+            self.admission.permits.isolated_run_started();
         }
         self.start(topic, rows, from_queue);
         Ok(claimed)

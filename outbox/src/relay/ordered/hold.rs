@@ -6,11 +6,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Lane, LaneHolder, keys::TopicState, lanes::Stop, maintain::TopicLane, watermark::LaneWatermark,
+    LaneHolder, keys::TopicState, maintain::TopicLane, topic::Lane, watermark::LaneWatermark,
 };
 use crate::{
     Error,
-    relay::{Mode, connection::with_session},
+    relay::{Mode, connection::with_session, state::lanes::Stop},
     row::lane::LANES,
     store::{Fault, KeptLane},
 };
@@ -119,23 +119,21 @@ impl LaneHolder<'_> {
         let mut ordered = self.run.setup.ordered.iter();
         if let Some(topic) = ordered.position(|ordered| ordered.queue == lost.queue) {
             self.topics[topic].lanes[lost.lane] = Lane::Free;
-            self.run.ordered_topics[topic]
-                .lanes
-                .stop(lost.lane, Stop::Lost);
+            self.ordered.topics[topic].lanes.stop(lost.lane, Stop::Lost);
         }
     }
 
     /// Restarts all lanes of a topic. The new token fences off a claim that may still be on its way to the database.
     pub(super) fn restart(&mut self, topic: usize) {
         self.topics[topic].token = Uuid::new_v4();
-        (0..LANES).for_each(|lane| self.run.ordered_topics[topic].lanes.stop(lane, Stop::Lost));
+        (0..LANES).for_each(|lane| self.ordered.topics[topic].lanes.stop(lane, Stop::Lost));
     }
 
     /// Resumes the stopped lanes that have no rows in flight. After a loss, a lane has to be restored first.
     pub(super) fn resume_lanes(&mut self, topic: usize) {
         let holding = &mut self.topics[topic];
         for lane in 0..LANES {
-            let Some(stop) = self.run.ordered_topics[topic].lanes.resume(lane) else {
+            let Some(stop) = self.ordered.topics[topic].lanes.resume(lane) else {
                 continue;
             };
             // The released rows are behind the watermark.
@@ -151,10 +149,10 @@ impl LaneHolder<'_> {
 
     /// Releases each lane as soon as it has no rows in flight, and keeps renewing the others.
     pub(super) async fn finish(&mut self) {
-        while !self.run.ordered_topics.iter().all(TopicState::is_empty) {
+        while !self.ordered.topics.iter().all(TopicState::is_empty) {
             let mut has_failed = self.renew_lanes().await.is_err();
             has_failed |= self.release(&self.idle_lanes()).await.is_err();
-            let left = self.run.in_flight.next_removal();
+            let left = self.admission.in_flight.next_removal();
             if has_failed || self.idle_lanes().is_empty() {
                 let _ = tokio::time::timeout(self.hold / 6, left).await;
             }
@@ -163,7 +161,7 @@ impl LaneHolder<'_> {
 
     pub(super) fn is_idle(&self, topic: usize, lane: usize) -> bool {
         self.topics[topic].lanes[lane].is_ours()
-            && self.run.ordered_topics[topic].lanes.in_flight(lane) == 0
+            && self.ordered.topics[topic].lanes.in_flight(lane) == 0
     }
 
     fn idle_lanes(&self) -> Vec<TopicLane> {

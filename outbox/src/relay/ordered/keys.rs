@@ -9,10 +9,11 @@ use foldhash::fast::RandomState;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{batches::Gathered, lanes::LaneStates};
+use super::batches::Gathered;
 use crate::{
     relay::{
-        deliver::{in_flight::InFlight, leased::Leased},
+        deliver::leased::Leased,
+        state::{in_flight::InFlight, lanes::LaneStates},
         support::locked,
     },
     row::lane::{LANES, LaneKey},
@@ -20,7 +21,6 @@ use crate::{
 };
 
 /// The in-flight rows and blocked keys that a relay has for one ordered topic.
-#[derive(Default)]
 pub(crate) struct TopicState {
     keys: Mutex<Keys>,
     /// The index of its order group among those of the relay.
@@ -103,6 +103,15 @@ impl Due {
 }
 
 impl TopicState {
+    pub(super) fn new(lanes: &Arc<LaneStates>) -> Self {
+        Self {
+            keys: Mutex::default(),
+            group: OnceLock::new(),
+            lanes: Arc::clone(lanes),
+            gathered: Gathered::default(),
+        }
+    }
+
     pub(super) fn group(&self) -> Option<usize> {
         self.group.get().copied()
     }

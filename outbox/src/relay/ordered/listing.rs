@@ -23,7 +23,7 @@ impl LaneHolder<'_> {
         // The result is authoritative only for keys that had no rows in flight before the query.
         let busy: Vec<_> = topics
             .iter()
-            .map(|it| run.ordered_topics[*it].busy(&run.in_flight))
+            .map(|it| self.ordered.topics[*it].busy(&self.admission.in_flight))
             .collect();
         let queues: Vec<_> = topics
             .iter()
@@ -40,7 +40,7 @@ impl LaneHolder<'_> {
         }
         let next_at = Instant::now() + LISTING_TIME_SHARE * began.elapsed();
         for (n, &topic) in topics.iter().enumerate() {
-            run.ordered_topics[topic].found(&found[n], |key| !busy[n].contains(key));
+            self.ordered.topics[topic].found(&found[n], |key| !busy[n].contains(key));
             let (holding, name) = (&mut self.topics[topic], run.setup.ordered[topic].name);
             (holding.needs_listing, holding.next_listing_at) = (false, next_at);
             let dead = found[n]

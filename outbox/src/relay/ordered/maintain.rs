@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder, Step};
+use super::{LaneHolder, topic::Lane};
 use crate::{
     Error,
-    relay::{Mode, connection::with_session},
+    relay::{Mode, connection::with_session, task::polling::Step},
     row::lane::LANES,
     store::{Fault, LaneId, Restorer},
 };
@@ -102,8 +102,7 @@ impl LaneHolder<'_> {
         for &topic in topics {
             for (lane, state) in self.topics[topic].lanes.iter().enumerate() {
                 match *state {
-                    Lane::Taken(_)
-                        if self.run.ordered_topics[topic].lanes.stopped(lane).is_some() => {}
+                    Lane::Taken(_) if self.ordered.topics[topic].lanes.stopped(lane).is_some() => {}
                     Lane::Taken(from) if from > now => step = step.and(Step::until(from)),
                     Lane::Taken(_) => due.push((topic, lane)),
                     _ => {}

@@ -13,7 +13,6 @@ mod fetch;
 pub(super) mod group;
 mod hold;
 pub(super) mod keys;
-pub(super) mod lanes;
 mod listing;
 mod maintain;
 mod overview;
@@ -30,29 +29,28 @@ use tokio::{sync::oneshot, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    deliver::KeyDelivery,
+    deliver::{KeyDelivery, OrderedDeliveries},
     fan_out::Readers,
-    fetch::Claimed,
     group::Group,
     keys::TopicState,
     topic::{ClaimedBy, Lane, Topic},
 };
 use super::{
-    Mode, Run,
+    Mode,
     connection::{Connection, until_stopped},
-    deliver::{blocking::Expected, workers::Workers},
-    run::{
-        activity::Task,
-        polling::{Idled, Poller, Step},
-    },
+    deliver::workers::Workers,
     scheduler::{
-        Claimant,
         backoff::Backoffs,
         cooldown::{Cooldown, LANE_COOLDOWN},
+        isolation::Claimant,
     },
+    state::{activity::Task, admission::Admission, context::RunContext, wake::Wake},
     status::health::Operation,
-    support::log_limit::LogLimiter,
-    wake::watch::Watch,
+    support::{breaks::Expected, log_limit::LogLimiter},
+    task::{
+        polling::{self, Idled, Poller, Step, before_claims},
+        watch::Watch,
+    },
 };
 use crate::{
     Error,
@@ -73,8 +71,11 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 /// Holds lanes until the run is stopped and none of their rows are in flight, or until `done` is cancelled. A drain reports on
 /// `drained` when nothing is left to claim.
 pub(in crate::relay) async fn run(
-    run: Arc<Run>,
-    done: CancellationToken,
+    run: &RunContext,
+    admission: &Admission,
+    wake: &Wake,
+    ordered: &Arc<OrderedDeliveries>,
+    done: &CancellationToken,
     drained: oneshot::Sender<Result<(), Error>>,
 ) {
     let config = &run.setup.config;
@@ -86,11 +87,14 @@ pub(in crate::relay) async fn run(
         limits.lock = LOCK_TIMEOUT.min(config.store_timeout / 4);
     }
     let mut holder = LaneHolder {
-        run: &run,
+        run,
+        admission,
+        wake,
+        ordered,
         hold,
         poll: config.poll_interval.min(hold / 3),
         connection: run.connection(limits).reporting_moves(),
-        watch: Watch::new(&run),
+        watch: Watch::new(&run.setup, wake),
         backoffs: Backoffs::default(),
         first_topic: 0,
         first_group: 0,
@@ -98,7 +102,7 @@ pub(in crate::relay) async fn run(
         apart_until: Instant::now(),
         topics: topics.collect(),
         groups: Vec::new(),
-        keys: Workers::new(&run.deliveries),
+        keys: Workers::new(&ordered.deliveries.tasks),
         renewed_at: Instant::now(),
         next_renewal: None,
         locked_since: None,
@@ -106,7 +110,7 @@ pub(in crate::relay) async fn run(
         counted_at: None,
         shared_failures: LogLimiter::default(),
         cutoff: None,
-        cooldown: Cooldown::of(&run.setup, LANE_COOLDOWN),
+        cooldown: run.setup.cooldown(LANE_COOLDOWN),
         has_cooled_down: false,
         claimed_in_step: 0,
         is_notified: false,
@@ -117,24 +121,27 @@ pub(in crate::relay) async fn run(
         round: RoundKind::Usual,
     };
     holder.expect_renewal();
-    let result = until_stopped(&done, run.poll(&mut holder, &run.stop))
+    let result = until_stopped(done, polling::poll(run, &mut holder, &run.stop))
         .await
         .unwrap_or(Ok(()));
     // The caller of a drain may have stopped waiting.
     let _ = drained.send(result);
-    until_stopped(&done, holder.finish()).await;
+    until_stopped(done, holder.finish()).await;
     holder.leave().await;
     holder.connection.close().await;
 }
 
 struct LaneHolder<'r> {
-    run: &'r Arc<Run>,
+    run: &'r RunContext,
+    admission: &'r Admission,
+    wake: &'r Wake,
+    ordered: &'r Arc<OrderedDeliveries>,
     /// How long the hold on a lane lasts. It is renewed after a third of this time.
     hold: Duration,
     /// How often the relay checks for free lanes and for keys that have been unblocked.
     poll: Duration,
     connection: Connection,
-    watch: Watch,
+    watch: Watch<'r>,
     topics: Vec<Topic>,
     groups: Vec<Group>,
     /// The topics whose last turn failed.
@@ -212,7 +219,7 @@ impl Poller for LaneHolder<'_> {
             }
             _ => {
                 let step = self.round().await;
-                self.run.scheduler.round_ended(Claimant::Ordered);
+                self.admission.permits.round_ended(Claimant::Ordered);
                 step
             }
         };
@@ -244,15 +251,17 @@ impl LaneHolder<'_> {
     async fn room(&self) {
         let run = self.run;
         let is_full = || {
-            !run.in_flight.capacity().is_half_free()
-                && !run.ordered_topics.iter().all(TopicState::is_empty)
-                && !run.gate.is_stalled()
+            !self.admission.in_flight.capacity().is_half_free()
+                && !self.ordered.topics.iter().all(TopicState::is_empty)
+                && !self.ordered.gate.is_stalled()
         };
-        let left = run.stop.run_until_cancelled(run.in_flight.left(is_full));
+        let left = run
+            .stop
+            .run_until_cancelled(self.admission.in_flight.left(is_full));
         tokio::select! {
             biased;
             _ = tokio::time::timeout(LONGEST_WAIT_FOR_ROOM.min(self.hold / 3), left) => {}
-            () = run.gate.stalled.notified() => {}
+            () = self.ordered.gate.stalled.notified() => {}
         }
     }
 
@@ -260,28 +269,28 @@ impl LaneHolder<'_> {
     fn is_drained(&self) -> bool {
         self.run.mode == Mode::Drain
             && !self.is_held_back
-            && !self.run.scheduler.is_waiting(Claimant::Ordered)
-            && self.run.ordered_topics.iter().all(TopicState::is_drained)
+            && !self.admission.permits.is_waiting(Claimant::Ordered)
+            && self.ordered.topics.iter().all(TopicState::is_drained)
     }
 
     /// Runs one round: maintains the lanes of every topic, and claims the rows that are due.
     async fn round(&mut self) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
-        self.run.before_claims(connection, cutoff).await?;
+        before_claims(self.run, connection, cutoff).await?;
         self.renew_lanes().await?;
         let _claiming = self.run.setup.claiming().await;
         self.round = if !self.run.setup.has_turn() {
             RoundKind::OutOfTurn
         } else if self.run.mode == Mode::Drain
-            && !self.run.ordered_topics.iter().all(TopicState::is_empty)
+            && !self.ordered.topics.iter().all(TopicState::is_empty)
         {
             RoundKind::Unsettled
         } else {
             RoundKind::Usual
         };
         self.is_held_back = false;
-        let are_lanes_left = self.run.wake.take_lanes_left();
-        self.is_notified |= self.run.wake.lanes.take_notified();
+        let are_lanes_left = self.wake.take_lanes_left();
+        self.is_notified |= self.wake.lanes.take_notified();
         (0..self.topics.len()).for_each(|topic| self.resume_lanes(topic));
         let (began, first) = (Instant::now(), self.first_topic);
         // A topic whose turn failed may have missed a poll.
@@ -353,7 +362,7 @@ impl LaneHolder<'_> {
             (holding.overview, holding.claimed_by) = (None, ClaimedBy::OwnTurn)
         });
         if self.groups.is_empty() {
-            self.groups = Group::all(self.run, &mut self.topics);
+            self.groups = Group::all(self.ordered, self.admission, &mut self.topics);
         }
         // A drain takes every free lane, and counts each waiting key as unfinished.
         let is_routine = is_poll && self.run.mode == Mode::Serve;
@@ -414,7 +423,7 @@ impl LaneHolder<'_> {
         is_poll: bool,
         is_maintained: bool,
     ) -> Result<Step, Error> {
-        self.run.ordered_topics[topic].forget_postponed();
+        self.ordered.topics[topic].forget_postponed();
         // With many topics or a distant database, a round can take longer than a hold lasts.
         self.renew_lanes().await?;
         let restored = match is_maintained {
@@ -436,7 +445,7 @@ impl LaneHolder<'_> {
         let step = restored.and(self.claim_due(topic).await?);
         let is_idle = matches!(step, Step::Idle(_))
             && self.topics[topic].claimed_by != ClaimedBy::Single
-            && self.run.ordered_topics[topic].is_empty();
+            && self.ordered.topics[topic].is_empty();
         // This claim may have ended a reported stall, and may be the last one of the run.
         let is_degraded = !self.run.setup.health_state.is_well();
         if is_brief
@@ -452,7 +461,7 @@ impl LaneHolder<'_> {
     /// Whether the relay may claim from this lane.
     fn is_open(&self, topic: usize, lane: usize) -> bool {
         self.topics[topic].lanes[lane] == Lane::Held
-            && self.run.ordered_topics[topic].lanes.stopped(lane).is_none()
+            && self.ordered.topics[topic].lanes.stopped(lane).is_none()
     }
 
     /// Waits until there may be new work.
@@ -466,20 +475,23 @@ impl LaneHolder<'_> {
         let wait = next.map_or(self.poll, |next| next.min(self.poll));
         let until = Instant::now() + self.cooldown.idle_wait(wait, Instant::now());
         let run = self.run;
-        self.is_held_back |= run.scheduler.is_waiting(Claimant::Ordered);
+        self.is_held_back |= self.admission.permits.is_waiting(Claimant::Ordered);
         let can_resume = |topic: &TopicState| (0..LANES).any(|lane| topic.lanes.can_resume(lane));
         let waits = std::mem::take(&mut self.waits)
             || (run.mode == Mode::Drain && !self.is_held_back)
-            || run
-                .ordered_topics
+            || self
+                .ordered
+                .topics
                 .iter()
                 .any(|state| state.lanes.is_any_stopped());
         let left = async {
             match waits {
                 true => {
-                    run.in_flight
+                    self.admission
+                        .in_flight
                         .left(|| {
-                            !run.in_flight.is_empty() && !run.ordered_topics.iter().any(can_resume)
+                            !self.admission.in_flight.is_empty()
+                                && !self.ordered.topics.iter().any(can_resume)
                         })
                         .await
                 }
@@ -496,17 +508,17 @@ impl LaneHolder<'_> {
             () = run.stop.cancelled() => {}
             () = run.setup.next_turn(), if self.round == RoundKind::OutOfTurn => {}
             () = tokio::time::sleep_until(until) => {}
-            reasons = run.wake.lanes.next() => {
+            reasons = self.wake.lanes.next() => {
                 self.is_notified = reasons.is_notified;
                 self.announced = (!reasons.look).then_some(reasons.announced);
                 self.woken_before = idle_until;
             }
             () = left => {}
             // The calls of other outboxes remove no row from this one's in-flight set.
-            () = run.slots.next_end(), if self.is_held_back && run.setup.one_of_many.is_some() => {}
-            () = run.permit_available(Claimant::Ordered) => {}
-            () = run.gate.stalled.notified() => {}
-            () = self.watch.committed(run, &mut self.connection) => self.woken_before = idle_until,
+            () = self.admission.slots.next_end(), if self.is_held_back && run.setup.one_of_many.is_some() => {}
+            () = self.admission.permits.available(Claimant::Ordered) => {}
+            () = self.ordered.gate.stalled.notified() => {}
+            () = self.watch.committed(&mut self.connection) => self.woken_before = idle_until,
         }
         run.activity.busy(Task::HoldingLanes);
     }

@@ -62,7 +62,7 @@ impl LaneHolder<'_> {
         self.topics[topic]
             .overview
             .is_none_or(|it| it.needs_listing)
-            || self.run.ordered_topics[topic].has_blocked_keys()
+            || self.ordered.topics[topic].has_blocked_keys()
     }
 
     /// Whether the topic may have gained its first subscriber or lost its last one.

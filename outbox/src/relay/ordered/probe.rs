@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder, Step, fan_out::Readers};
+use super::{LaneHolder, fan_out::Readers, topic::Lane};
 use crate::{
     Error,
-    relay::{Mode, connection::with_session},
+    relay::{Mode, connection::with_session, task::polling::Step},
     row::lane::LANES,
     store::{DbTime, LaneProbe},
 };
@@ -110,7 +110,7 @@ impl LaneHolder<'_> {
         let from = match served.linger.is_zero() || is_whole {
             true => holding.watermarks.map(|watermark| watermark.at()),
             false => {
-                let last = self.run.ordered_topics[topic].last_due(&self.run.in_flight);
+                let last = self.ordered.topics[topic].last_due(&self.admission.in_flight);
                 last.map(|last| last.map(|at| at.plus(TICK)))
             }
         };

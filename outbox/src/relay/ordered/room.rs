@@ -2,15 +2,15 @@
 
 use tokio::time::Instant;
 
-use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind, lanes::LaneStates};
+use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind};
 use crate::relay::{
-    Run,
     scheduler::{
-        Claimant, Permit, Request,
         capacity::{LaneDemand, Room, SPARE},
+        isolation::{Claimant, Request},
         lane_prefetch::LanePrefetch,
         memory::{QueueBudget, Reservation},
     },
+    state::{admission::Admission, lanes::LaneStates, permits::Permit},
 };
 
 impl<'r> LaneHolder<'r> {
@@ -41,19 +41,19 @@ impl<'r> LaneHolder<'r> {
         let route = run.setup.ordered[topic].first;
         let served = &run.setup.served[route];
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
-        let is_idle = run.in_flight.is_empty();
+        let is_idle = self.admission.in_flight.is_empty();
         let (mut room, request) = match kind {
             ClaimKind::Suspect => {
                 // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
                 let rows = usize::from(
                     served.availability.trials() != Some(0)
-                        && (!is_idle || run.allowance(route) > 0),
+                        && (!is_idle || self.admission.allowance(route) > 0),
                 );
                 (
                     Room {
                         rows,
                         per_lane: vec![rows],
-                        filling: run.in_flight.capacity().size,
+                        filling: self.admission.in_flight.capacity().size,
                         bytes: u32::MAX,
                     },
                     Request::Suspect,
@@ -62,28 +62,31 @@ impl<'r> LaneHolder<'r> {
             _ => (self.shared_room(topic, lanes, kind, is_idle), Request::Due),
         };
         let load = Load {
-            lanes: &run.ordered_topics[topic].lanes,
-            budget: &run.budgets[route],
+            lanes: &self.ordered.topics[topic].lanes,
+            budget: &self.admission.budgets[route],
         };
         // An isolated run begins only when nothing is held.
         let has_room = load.budget.has_room() || kind == ClaimKind::Suspect;
         let reserved = load.fit_budget(
             lanes,
             has_room,
-            &|lane| run.gate.awaits(served.topic, lane),
+            &|lane| self.ordered.gate.awaits(served.topic, lane),
             &mut room,
         );
         if room.per_lane.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
             self.waits |= !is_idle;
-            run.slots.wait_for_turn(&served.limiter);
+            self.admission.slots.wait_for_turn(&served.limiter);
             self.is_held_back |= !served.availability.is_unavailable() || run.awaits_trial(served);
             return None;
         }
         Some((
             room,
-            Some((run.permit(Claimant::Ordered, request)?, reserved)),
+            Some((
+                self.admission.permits.ask(Claimant::Ordered, request)?,
+                reserved,
+            )),
         ))
     }
 
@@ -99,22 +102,23 @@ impl<'r> LaneHolder<'r> {
         let route = run.setup.ordered[topic].first;
         let served = &run.setup.served[route];
         let load = Load {
-            lanes: &run.ordered_topics[topic].lanes,
-            budget: &run.budgets[route],
+            lanes: &self.ordered.topics[topic].lanes,
+            budget: &self.admission.budgets[route],
         };
-        let mut room = run.in_flight.capacity().for_lanes(&LaneDemand {
-            lanes: load.prefetches(run, &mut holding.prefetch, lanes),
+        let mut room = self.admission.in_flight.capacity().for_lanes(&LaneDemand {
+            lanes: load.prefetches(self.admission, &mut holding.prefetch, lanes),
             in_flight: load.lanes.total(),
-            allowance: run.allowance(route),
+            allowance: self.admission.allowance(route),
             // After a cooldown, the claim is as large as it is going to be.
             may_wait: !is_idle && !is_after_cooldown && kind != ClaimKind::KeyQueues,
             updates_rows: kind != ClaimKind::KeyQueues
                 && lanes.iter().any(|lane| holding.written[*lane]),
         });
-        let is_awaited = run.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
+        let is_awaited =
+            self.ordered.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
         if is_awaited
             && !served.availability.is_unavailable()
-            && run.peers.step_back(route).waits().is_none()
+            && self.admission.peers.step_back(route).waits().is_none()
         {
             load.add_spare(lanes, &mut room);
         }
@@ -132,13 +136,13 @@ impl Load<'_> {
     /// Returns the prefetch of each of these lanes, and its unused part.
     pub(super) fn prefetches(
         &self,
-        run: &Run,
+        admission: &Admission,
         prefetch: &mut [LanePrefetch],
         lanes: &[usize],
     ) -> Vec<(usize, usize)> {
         // Reading past a stalled call is only useful if another call can start.
-        let most_stalled = if run.slots.free() > 0 {
-            run.in_flight.capacity().quarter()
+        let most_stalled = if admission.slots.free() > 0 {
+            admission.in_flight.capacity().quarter()
         } else {
             0
         };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, mem::take};
 
-use super::{Lane, LaneHolder, fan_out::Readers, fetch::Claimed};
+use super::{LaneHolder, fan_out::Readers, fetch::Claimed, topic::Lane};
 use crate::{
     Error,
     relay::{connection::with_session, status::health::Operation},
@@ -43,7 +43,7 @@ impl LaneHolder<'_> {
     /// Reports the topic's stalls to the relay's health, and lets their lanes move to a relay that reads the version.
     pub(super) async fn check_stalls(&mut self, topic: usize) -> Result<(), Error> {
         let (run, holding) = (self.run, &mut self.topics[topic]);
-        let (ordered, states) = (&run.setup.ordered[topic], &run.ordered_topics[topic].lanes);
+        let (ordered, states) = (&run.setup.ordered[topic], &self.ordered.topics[topic].lanes);
         let Stalls {
             empty: [recent, earlier],
             confirmed,
@@ -75,8 +75,11 @@ impl LaneHolder<'_> {
                 .find(|it| !ordered.versions.contains(it))
             {
                 self.topics[topic].stalls.confirmed.insert((lane, key));
-                run.peers.step_back(ordered.first).stalled(lane, version);
-                run.peers.review_soon();
+                self.admission
+                    .peers
+                    .step_back(ordered.first)
+                    .stalled(lane, version);
+                self.admission.peers.review_soon();
                 result = Err(format!(
                     "later messages wait behind one of version {version}, which this relay does not read; deploy a build that reads it, \
                      or cancel that message"

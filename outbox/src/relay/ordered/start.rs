@@ -5,19 +5,25 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{
-    LaneHolder, deliver::KeyDelivery, group::places::Proof, keys::InOrder, lanes::GroupLoad,
+    LaneHolder,
+    deliver::{KeyDelivery, OrderedDeliveries},
+    keys::InOrder,
 };
 use crate::{
     handler::lease::Lease,
     lifecycle::Reclaim,
-    relay::{Run, deliver::leased::Leased, run::activity::Task, status::counts::add},
+    relay::{
+        deliver::leased::Leased,
+        state::{activity::Task, lanes::GroupLoad, places::Proof},
+        status::counts::add,
+    },
     row::lane::LaneKey,
     store::OrderedRow,
 };
 
 /// What the rows of one claim have in common.
 pub(super) struct Leasing<'c> {
-    pub(super) run: &'c Arc<Run>,
+    pub(super) ordered: &'c OrderedDeliveries,
     pub(super) filling: usize,
     pub(super) claimed_at: Instant,
     pub(super) group: Option<&'c Arc<GroupLoad>>,
@@ -25,7 +31,10 @@ pub(super) struct Leasing<'c> {
 
 impl Leasing<'_> {
     pub(super) fn leases(&self, rows: usize) -> impl Iterator<Item = Lease> {
-        Lease::of_claim(rows, self.claimed_at + self.run.setup.config.lease)
+        Lease::of_claim(
+            rows,
+            self.claimed_at + self.ordered.deliveries.run.setup.config.lease,
+        )
     }
 
     pub(super) fn row(
@@ -35,7 +44,9 @@ impl Leasing<'_> {
         lease: Lease,
         proof: Option<Proof>,
     ) -> (LaneKey, InOrder) {
-        let (run, state) = (self.run, &self.run.ordered_topics[topic]);
+        let deliveries = &self.ordered.deliveries;
+        let run = &deliveries.run;
+        let state = &self.ordered.topics[topic];
         let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
         let route = run.setup.ordered[topic].route_of(found.version);
         let attempts = found.row.attempts.saturating_sub(1);
@@ -44,7 +55,8 @@ impl Leasing<'_> {
             && !state.is_cleared(key, found.row.id);
         let mut slot = state.lanes.add(key, found.row.due_at);
         slot.place = state.group().map(|group| {
-            run.gate
+            self.ordered
+                .gate
                 .places
                 .add((group, key), topic, found.position(), proof)
         });
@@ -52,7 +64,7 @@ impl Leasing<'_> {
             slot.count_in(group);
         }
         let mut leased = Leased::new(
-            run,
+            deliveries,
             route,
             found.row,
             lease,
@@ -74,14 +86,14 @@ impl Leasing<'_> {
 
 /// Puts the rows of one topic's claim in flight.
 pub(super) fn lease_all(
-    run: &Arc<Run>,
+    ordered: &OrderedDeliveries,
     topic: usize,
     rows: Vec<OrderedRow>,
     filling: usize,
     claimed_at: Instant,
 ) -> Vec<(LaneKey, InOrder)> {
     let leasing = Leasing {
-        run,
+        ordered,
         filling,
         claimed_at,
         group: None,
@@ -102,12 +114,15 @@ impl LaneHolder<'_> {
 
     /// Queues each row behind those of its key, and starts the keys that were idle.
     pub(super) fn start(&self, topic: usize, rows: Vec<(LaneKey, InOrder)>, from_queue: bool) {
-        let first = self.run.ordered_topics[topic]
-            .add(rows, from_queue)
-            .into_iter();
+        let first = self.ordered.topics[topic].add(rows, from_queue).into_iter();
         self.keys.add(
             first
-                .map(|(key, first)| KeyDelivery { topic, key, first })
+                .map(|(key, first)| KeyDelivery {
+                    ordered: Arc::clone(self.ordered),
+                    topic,
+                    key,
+                    first,
+                })
                 .collect::<Vec<_>>(),
         );
     }

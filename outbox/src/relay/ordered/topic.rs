@@ -12,13 +12,13 @@ use super::{
 };
 use crate::{
     relay::{
-        Setup,
         scheduler::{
             backoff::{Backoffs, random},
             lane_prefetch::LanePrefetch,
             lane_share::LaneShare,
             merge_depth::MergeDepth,
         },
+        setup::Setup,
     },
     row::lane::{LANES, LaneKey},
     store::{LaneOverview, Restored},

@@ -17,10 +17,10 @@ use uuid::Uuid;
 
 use self::{progress::Progress, read::Reading, writer::Writer};
 use super::{
-    Run,
     builder::sources::Plan,
     connection::{Connection, SharedSessions, until_stopped, with_session},
     scheduler::backoff::Backoff,
+    state::{context::RunContext, wake::Wake},
     status::{health::Operation, sources::SourceState},
 };
 use crate::source::{
@@ -53,7 +53,7 @@ impl<E: Into<SourceError>> From<E> for Interruption {
 }
 
 /// Receives from one source. Ends as soon as the shutdown begins, so that another relay can take over during the grace period.
-pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>) {
+pub(super) async fn run(run: &RunContext, wake: &Wake, plan: &Plan) {
     let limit = run.setup.config.store_timeout;
     let session = SharedSessions::single(limit.into());
     let connection = || {
@@ -62,8 +62,9 @@ pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>) {
             .sharing(Some(Arc::clone(&session)))
     };
     let mut task = Task {
-        run: &run,
-        plan: &plan,
+        run,
+        wake,
+        plan,
         connection: connection(),
         writer: Writer::new(&plan.converter, connection().reporting_moves()),
         reader: None,
@@ -73,7 +74,7 @@ pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>) {
     plan.status.set_state(SourceState::Connecting);
     let serving = join(
         task.serve(),
-        Box::pin(overlap::watch(&run, &plan, connection())),
+        Box::pin(overlap::watch(run, plan, connection())),
     );
     until_stopped(&run.stop, serving).await;
     plan.status.set_state(SourceState::Stopped);
@@ -82,7 +83,8 @@ pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>) {
 }
 
 struct Task<'t> {
-    run: &'t Run,
+    run: &'t RunContext,
+    wake: &'t Wake,
     plan: &'t Plan,
     /// For the lease. It shares its session with the writer.
     connection: Connection,
@@ -151,6 +153,7 @@ impl Task<'_> {
                 .insert(guarded((plan.source.open)(start)).await?);
             let reading = Reading::new(
                 run,
+                self.wake,
                 plan,
                 &mut self.writer,
                 &mut **reader,
@@ -222,7 +225,7 @@ async fn guarded<T>(call: Call<'_, T>) -> Result<T, SourceError> {
 }
 
 /// Sets the source's state. With a `trouble`, the relay is degraded until the next report without one.
-fn report(run: &Run, plan: &Plan, state: SourceState, trouble: Option<String>) {
+fn report(run: &RunContext, plan: &Plan, state: SourceState, trouble: Option<String>) {
     run.setup
         .health_state
         .note(Operation::Receiving(plan.name), trouble.map_or(Ok(()), Err));

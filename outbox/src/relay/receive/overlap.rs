@@ -5,16 +5,16 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use crate::{
     relay::{
-        Run,
         builder::sources::Plan,
         connection::{Connection, with_session},
+        state::context::RunContext,
         status::health::Operation,
     },
     store::{Endpoint, EndpointRole, LiveRelay},
 };
 
 /// Keeps the relay's health up to date, beginning at once.
-pub(super) async fn watch(run: &Run, plan: &Plan, mut connection: Connection) -> Infallible {
+pub(super) async fn watch(run: &RunContext, plan: &Plan, mut connection: Connection) -> Infallible {
     if plan.converter.options.shared_topics {
         return std::future::pending().await;
     }

@@ -17,10 +17,10 @@ use crate::{
     error::Kind,
     meter,
     relay::{
-        Run,
         builder::sources::Plan,
         connection::with_session,
         scheduler::backoff::Backoff,
+        state::{context::RunContext, wake::Wake},
         status::{health::Operation, sources::SourceState},
     },
     source::{UNROUTED, erased::AnyReader},
@@ -45,7 +45,8 @@ const STALL_LEASES: u32 = 4;
 const CAUGHT_UP_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Reading<'r, 't> {
-    run: &'t Run,
+    run: &'t RunContext,
+    wake: &'t Wake,
     plan: &'t Plan,
     writer: &'r mut Writer<'t>,
     reader: &'r mut dyn AnyReader,
@@ -64,7 +65,8 @@ pub(super) struct Reading<'r, 't> {
 
 impl<'r, 't> Reading<'r, 't> {
     pub(super) fn new(
-        run: &'t Run,
+        run: &'t RunContext,
+        wake: &'t Wake,
         plan: &'t Plan,
         writer: &'r mut Writer<'t>,
         reader: &'r mut dyn AnyReader,
@@ -73,6 +75,7 @@ impl<'r, 't> Reading<'r, 't> {
         let now = Instant::now();
         Self {
             run,
+            wake,
             plan,
             writer,
             reader,
@@ -141,7 +144,7 @@ impl<'r, 't> Reading<'r, 't> {
                     self.failed(failure, &mut waits).await?;
                 }
                 self.report_gap();
-                self.run.wake.look();
+                self.wake.look();
                 guarded(self.reader.ack()).await?;
                 self.progress.stored();
             }
@@ -219,7 +222,7 @@ impl<'r, 't> Reading<'r, 't> {
             self.redriven.pop_front();
         }
         self.progress.paused();
-        self.run.wake.look();
+        self.wake.look();
         Ok(())
     }
 
@@ -263,7 +266,7 @@ impl<'r, 't> Reading<'r, 't> {
             .await?;
         if self.writer.route_unrouted().await? > 0 {
             self.counted = None;
-            self.run.wake.look();
+            self.wake.look();
         }
         self.report_gap();
         let has_no_lag = self

@@ -9,7 +9,7 @@ use super::writer::Writer;
 use crate::{
     Error,
     decode::UNREADABLE,
-    relay::{Setup, connection::with_session},
+    relay::{connection::with_session, setup::Setup},
     seal,
     source::{
         Record, UNROUTED,

@@ -1,85 +1,34 @@
-//! One run of a relay, and the state that its tasks share.
+//! One run of a relay: creates the state that its tasks share, starts the tasks, and stops them.
 
-pub(super) mod activity;
 mod drain;
-pub(super) mod peers;
-pub(super) mod periodic;
-pub(super) mod polling;
-pub(super) mod report;
 mod tasks;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use tokio::{
-    sync::{Mutex, Semaphore, mpsc},
-    task::JoinHandle,
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use uuid::Uuid;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
 
-use self::{activity::Activity, peers::Peers};
 use super::{
-    Counts, Mode, Setup,
-    builder::{AnyBuilder, config::Config},
-    connection::{Connection, SharedSessions},
-    deliver::in_flight::InFlight,
-    many,
-    ordered::{self, keys::TopicState},
-    scheduler::{
-        Scheduler,
-        memory::{Budget, QueueBudget},
-        slots::Slots,
-    },
-    status::{counts::Counters, health::Running},
-    support::{log_limit::LogLimiter, spawn_boxed},
-    traffic::tally::Tallies,
-    wake::Wake,
+    Counts, Mode,
+    builder::config::Config,
+    deliver::Deliveries,
+    ordered::deliver::OrderedDeliveries,
+    scheduler::{memory::Budget, slots::Slots},
+    setup::Setup,
+    state::{admission::Admission, context::RunContext, peers::Peers, wake::Wake},
+    status::counts::Counters,
 };
 use crate::{Error, store::Settlement};
 
-/// One run of a relay, from its start to its last settle.
+/// One run of a relay, from its start to its last settle. No task gets all of it.
 pub(super) struct Run {
-    /// The run's id in the register of live relays.
-    pub(super) id: Uuid,
-    pub(super) setup: Arc<Setup>,
-    pub(super) mode: Mode,
-    pub(super) in_flight: InFlight,
-    pub(super) slots: Arc<Slots>,
-    /// The budget of each entry of `Setup::served`. The routes of one queue share theirs.
-    pub(super) budgets: Vec<Arc<QueueBudget>>,
-    pub(super) activity: Activity,
-    pub(super) outcomes: mpsc::UnboundedSender<Settlement>,
-    pub(super) scheduler: Scheduler,
-    /// `None` if each task has a connection of its own.
-    pub(super) sessions: Option<Arc<SharedSessions>>,
-    /// For the rare statements of deliveries, such as the report of an outage. It is opened on first use.
-    pub(super) delivery_connection: Mutex<Connection>,
-    /// The in-flight messages of each ordered topic.
-    pub(super) ordered_topics: Vec<TopicState>,
-    /// Holds back the messages that have an earlier one in another topic of their order group.
-    pub(super) gate: ordered::group::gate::Gate,
-    pub(super) counters: Arc<Counters>,
-    pub(super) tallies: Tallies,
-    /// Signals that a message may have been committed.
-    pub(super) wake: Wake,
-    pub(super) peers: Peers,
-    /// Cancelled to stop claiming, and to release the messages that have not started.
-    pub(super) stop: CancellationToken,
-    /// Cancelled when the grace period ends, which drops the running handlers.
-    pub(super) kill: CancellationToken,
-    pub(super) deliveries: TaskTracker,
-    /// Whether the table may show leases as expired although this relay still holds them.
-    pub(super) renews_late: AtomicBool,
-    /// Limits the rate of log lines about lost leases.
-    pub(super) losses: LogLimiter,
-    /// The first error after which a drain has continued.
-    pub(super) drain_error: std::sync::Mutex<Option<Error>>,
-    /// Marks the relay as running in its health state, until the run is dropped.
-    pub(super) _running: Running,
+    pub(super) context: Arc<RunContext>,
+    pub(super) wake: Arc<Wake>,
+    pub(super) admission: Admission,
+    pub(super) deliveries: Arc<Deliveries>,
+    pub(super) ordered: Arc<OrderedDeliveries>,
+    /// Cancelled once no outcome is left to record. The tasks that outlast the claims end then.
+    done: CancellationToken,
 }
 
 /// The state that the runs of a relay with many outboxes share.
@@ -129,96 +78,32 @@ impl Run {
         mode: Mode,
         common: Common,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Settlement>) {
-        let Common {
-            slots,
-            budget,
-            isolated_runs,
-            counters,
-            stop,
-        } = common;
-        let mut of_queues = HashMap::new();
-        let budgets = setup.served.iter().map(|served| {
-            Arc::clone(
-                of_queues
-                    .entry(served.name)
-                    .or_insert_with(|| budget.for_queue()),
-            )
-        });
-        let (outcomes, settled) = mpsc::unbounded_channel();
-        let sessions = setup.shared_sessions();
-        let run = Arc::new(Self {
-            id: Uuid::now_v7(),
-            setup: Arc::clone(setup),
-            mode,
-            in_flight: InFlight::new(setup.config.prefetch()),
-            slots,
-            budgets: budgets.collect(),
-            activity: Activity::default(),
-            outcomes,
-            scheduler: Scheduler::new(setup, mode, isolated_runs),
-            delivery_connection: Mutex::new(
-                setup
-                    .connection(setup.config.store_timeout)
-                    .sharing(sessions.clone()),
-            ),
-            sessions,
-            ordered_topics: setup
-                .ordered
-                .iter()
-                .map(|_| TopicState::default())
-                .collect(),
-            gate: ordered::group::gate::Gate::default(),
-            counters,
-            tallies: Tallies::of(&setup.served),
-            wake: Wake::new(setup, mode),
-            peers: Peers::of(setup),
-            stop,
-            kill: CancellationToken::new(),
-            deliveries: TaskTracker::new(),
-            renews_late: AtomicBool::new(false),
-            losses: LogLimiter::default(),
-            drain_error: None.into(),
-            _running: setup.health_state.begin(),
-        });
-        (run, settled)
+        let context = Arc::new(RunContext::new(setup, mode, common.counters, common.stop));
+        let wake = Arc::new(Wake::new(setup, mode));
+        let peers = Arc::new(Peers::new(&context, &wake));
+        let admission = Admission::new(
+            &context,
+            &peers,
+            common.slots,
+            &common.budget,
+            common.isolated_runs,
+        );
+        let (deliveries, outcomes) = Deliveries::new(&context, &admission, &wake);
+        let run = Self {
+            context,
+            wake,
+            admission,
+            ordered: OrderedDeliveries::new(&deliveries),
+            deliveries,
+            done: CancellationToken::new(),
+        };
+        (Arc::new(run), outcomes)
     }
-}
 
-/// Starts a run. This function is not generic, so that the relay's tasks are compiled in this crate only.
-pub(super) fn spawn(
-    setup: &Arc<Setup>,
-    many: Option<&Arc<AnyBuilder>>,
-    mode: Mode,
-    common: Common,
-) -> JoinHandle<Result<Counts, Error>> {
-    let table = setup.outbox.settings().table.to_string();
-    let run: BoxFuture<'static, _> = match many {
-        None => Box::pin(Run::begin(setup, mode, common).1),
-        Some(builder) => Box::pin(many::run(setup, builder, mode, common)),
-    };
-    match mode {
-        Mode::Serve => spawn_boxed(logged(table, run)),
-        Mode::Drain => spawn_boxed(run),
+    pub(super) async fn close_connections(&self) {
+        self.deliveries.connection.lock().await.close().await;
+        if let Some(sessions) = &self.context.sessions {
+            sessions.close().await;
+        }
     }
-}
-
-/// Logs the start and the end of a relay that serves. A drain is often repeated, and its caller gets the counts.
-async fn logged(
-    table: String,
-    run: BoxFuture<'static, Result<Counts, Error>>,
-) -> Result<Counts, Error> {
-    tracing::info!(table, "relay started");
-    crate::publish::trace_context::check_propagator();
-    let result = run.await;
-    match &result {
-        Ok(counts) => tracing::info!(
-            table,
-            delivered = counts.delivered,
-            failed = counts.failed,
-            dead = counts.dead,
-            "relay stopped"
-        ),
-        Err(error) => tracing::warn!(table, "relay stopped: {error}"),
-    }
-    result
 }

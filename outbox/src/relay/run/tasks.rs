@@ -2,25 +2,27 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
     time::Instant,
 };
-use tokio_util::sync::CancellationToken;
 
-use super::{activity::Task, peers};
+use super::{Run, drain::count_remaining};
 #[cfg(feature = "schedule")]
 use crate::relay::upkeep::schedules;
 use crate::{
     Error,
     relay::{
-        Counts, Mode, Run, claim,
-        deliver::{renew, settle},
-        fan_out, ordered, receive,
-        support::{locked, spawn_boxed, unwrapped},
-        upkeep::{purge, stranded},
+        Counts, Mode, claim,
+        deliver::{Deliveries, settle},
+        fan_out,
+        ordered::{self, group::gate},
+        receive,
+        state::{activity::Task, admission::Admission},
+        support::{spawn_boxed, unwrapped},
+        upkeep::{peers, purge, renew, stranded},
         wake::{in_process, listener},
     },
     store::Settlement,
@@ -49,48 +51,78 @@ impl Run {
         outcomes: mpsc::UnboundedReceiver<Settlement>,
     ) -> Result<Counts, Error> {
         #[cfg(feature = "schedule")]
-        if self.mode == Mode::Drain {
+        if self.context.mode == Mode::Drain {
             // Publish the due ticks before claiming, so that the drain delivers them too.
-            let published =
-                crate::relay::connection::until_stopped(&self.stop, schedules::drain(&self));
+            let published = crate::relay::connection::until_stopped(
+                &self.context.stop,
+                schedules::drain(&self.context, &self.wake),
+            );
             tokio::select! {
                 biased;
                 published = published => published.unwrap_or(Ok(()))?,
-                () = async { self.stop.cancelled().await; tokio::time::sleep(CLAIM_MARGIN).await } => {}
+                () = async { self.context.stop.cancelled().await; tokio::time::sleep(CLAIM_MARGIN).await } => {}
             }
         }
-        let done = CancellationToken::new();
         // If this task panics, the other tasks must stop holding its leases.
-        let _stop_at_the_end = self.stop.clone().drop_guard();
-        let _done_at_the_end = done.clone().drop_guard();
+        let _stop_at_the_end = self.context.stop.clone().drop_guard();
+        let _done_at_the_end = self.done.clone().drop_guard();
         let mut spares = JoinSet::new();
         spares.spawn(
-            self.connection(self.setup.config.store_timeout)
+            self.context
+                .connection(self.context.setup.config.store_timeout)
                 .maintain_spares()
                 .boxed(),
         );
-        let settler = settle::run(Arc::clone(&self), outcomes, done.clone());
-        let settler = spawn_boxed(settler);
-        let renewer = spawn_boxed(renew::run(Arc::clone(&self), done.clone()));
-        let mut helpers = self.serving_tasks(&done);
+        let settler = self.spawn(|run| {
+            let Deliveries {
+                in_flight,
+                reporter,
+                ..
+            } = &*run.deliveries;
+            settle::run(&run.context, in_flight, reporter, outcomes, &run.done).boxed()
+        });
+        let renewer = self.spawn(|run| {
+            let Admission {
+                in_flight, peers, ..
+            } = &run.admission;
+            let tallies = &run.deliveries.reporter.tallies;
+            renew::run(&run.context, in_flight, peers, tallies, &run.done).boxed()
+        });
+        let mut helpers = self.serving_tasks();
         let (drained, lanes) = oneshot::channel();
-        if self.setup.ordered.is_empty() {
-            self.activity.idle(Task::HoldingLanes);
+        if self.context.setup.ordered.is_empty() {
+            self.context.activity.idle(Task::HoldingLanes);
             let _ = drained.send(Ok(()));
         } else {
-            let holder = ordered::run(Arc::clone(&self), done.clone(), drained);
-            helpers.push(spawn_boxed(holder));
-            let groups = ordered::group::gate::run(Arc::clone(&self), done.clone());
-            helpers.push(spawn_boxed(groups));
+            helpers.push(self.spawn(|run| {
+                ordered::run(
+                    &run.context,
+                    &run.admission,
+                    &run.wake,
+                    &run.ordered,
+                    &run.done,
+                    drained,
+                )
+                .boxed()
+            }));
+            helpers.push(self.spawn(|run| {
+                gate::run(
+                    &run.context,
+                    &run.ordered.gate,
+                    &run.admission.slots,
+                    &run.done,
+                )
+                .boxed()
+            }));
         }
 
         let claimed = self.claim_and_wait(lanes).await;
-        self.deliveries.close();
+        self.deliveries.tasks.close();
         // A handler that blocks its thread cannot be dropped, and an unreachable database cannot record outcomes. Neither may
         // delay the shutdown. Messages whose outcomes are not recorded in time are delivered again.
         let recorded = async {
-            self.deliveries.wait().await;
-            self.in_flight.settled().await;
+            self.deliveries.tasks.wait().await;
+            self.admission.in_flight.settled().await;
         };
         let until = Instant::now() + LAST_OUTCOMES;
         let _ = tokio::time::timeout_at(
@@ -98,7 +130,7 @@ impl Run {
             recorded,
         )
         .await;
-        done.cancel();
+        self.done.cancel();
         for task in [settler, renewer].into_iter().chain(helpers) {
             ended_by(claimed.deadline, task).await;
         }
@@ -110,39 +142,69 @@ impl Run {
         )
         .await;
         claimed.result?;
-        Box::pin(self.stop.run_until_cancelled(self.count_remaining())).await;
-        Ok(self.counters.read())
+        Box::pin(self.context.stop.run_until_cancelled(count_remaining(
+            &self.context,
+            &self.deliveries.reporter.tallies,
+        )))
+        .await;
+        Ok(self.context.counters.read())
     }
 
     /// Starts the tasks that only a serving relay needs. A drain delivers the messages that are already there, so it does not
     /// need to learn of new ones.
-    fn serving_tasks(self: &Arc<Self>, done: &CancellationToken) -> Vec<JoinHandle<()>> {
+    fn serving_tasks(self: &Arc<Self>) -> Vec<JoinHandle<()>> {
+        let setup = &self.context.setup;
         let mut tasks = Vec::new();
-        if self.mode == Mode::Drain {
+        if self.context.mode == Mode::Drain {
             return tasks;
         }
-        if let Some(listeners) = &self.setup.listeners {
-            let task = listener::run(Arc::clone(self), Arc::clone(listeners));
-            tasks.push(spawn_boxed(task));
+        if let Some(listeners) = setup.listeners.clone() {
+            tasks.push(self.spawn(|run| {
+                async move {
+                    listener::run(&run.context, &run.admission.peers, &run.wake, &*listeners).await
+                }
+                .boxed()
+            }));
         }
-        if let Some(published) = self.setup.store.published() {
-            let task = in_process::run(Arc::clone(self), published, done.clone());
-            tasks.push(spawn_boxed(task));
+        if let Some(published) = setup.store.published() {
+            tasks.push(self.spawn(|run| {
+                in_process::run(
+                    &run.context.setup,
+                    &run.admission.peers,
+                    &run.wake,
+                    published,
+                    &run.done,
+                )
+                .boxed()
+            }));
         }
-        for plan in &*self.setup.sources {
-            let task = receive::run(Arc::clone(self), Arc::clone(plan));
-            tasks.push(spawn_boxed(task));
+        for source in 0..setup.sources.len() {
+            tasks.push(self.spawn(move |run| {
+                receive::run(&run.context, &run.wake, &run.context.setup.sources[source]).boxed()
+            }));
         }
-        tasks.push(spawn_boxed(peers::run(Arc::clone(self), done.clone())));
-        tasks.push(spawn_boxed(purge::run(Arc::clone(self), done.clone())));
-        let fan_out = fan_out::run(Arc::clone(self), done.clone());
-        tasks.push(spawn_boxed(fan_out));
+        tasks.push(self.spawn(|run| {
+            peers::run(&run.context, &run.admission.peers, &run.wake, &run.done).boxed()
+        }));
+        tasks.push(self.spawn(|run| purge::run(&run.context, &run.done).boxed()));
+        tasks.push(self.spawn(|run| {
+            fan_out::run(&run.context, &run.admission.peers, &run.wake, &run.done).boxed()
+        }));
         #[cfg(feature = "schedule")]
-        if !self.setup.schedules.is_empty() {
-            let schedules = schedules::run(Arc::clone(self), done.clone());
-            tasks.push(spawn_boxed(schedules));
+        if !setup.schedules.is_empty() {
+            tasks
+                .push(self.spawn(|run| schedules::run(&run.context, &run.wake, &run.done).boxed()));
         }
         tasks
+    }
+
+    /// Spawns a task that borrows parts of the run.
+    fn spawn(
+        self: &Arc<Self>,
+        task: impl FnOnce(&Self) -> BoxFuture<'_, ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let run = Arc::clone(self);
+        spawn_boxed(async move { task(&run).await })
     }
 
     /// Claims until the run is stopped or, in a drain, until no due message remains. Then waits for the handlers that were started.
@@ -152,37 +214,50 @@ impl Run {
     ) -> Claimed {
         let mut claims = pin!(async {
             // In a drain, each part runs to its end even if another has failed, so that one refused row does not stop the other topics.
-            if self.mode == Mode::Drain {
-                let mut connection = self.connection(self.setup.config.store_timeout);
-                while Box::pin(stranded::check(self, &mut connection)).await {}
+            if self.context.mode == Mode::Drain {
+                let mut connection = self
+                    .context
+                    .connection(self.context.setup.config.store_timeout);
+                while Box::pin(stranded::check(&self.context, &mut connection)).await {}
                 connection.close().await;
-                Box::pin(fan_out::drain(self)).await;
+                Box::pin(fan_out::drain(
+                    &self.context,
+                    &self.admission.peers,
+                    &self.wake,
+                ))
+                .await;
             }
             // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
-            let unordered = Box::pin(claim::run(self)).await;
+            let unordered = Box::pin(claim::run(
+                &self.context,
+                &self.admission,
+                &self.wake,
+                &self.deliveries,
+            ))
+            .await;
             // If the lanes task sends no result, it has panicked. The panic surfaces when the task is joined.
             let ordered = lanes.await.unwrap_or(Ok(()));
-            locked(&self.drain_error)
-                .take()
+            self.context
+                .take_drain_error()
                 .map_or(unordered.and(ordered), Err)
         });
         let ended = tokio::select! {
             biased;
             result = &mut claims => Some(result),
-            () = self.stop.cancelled() => None,
+            () = self.context.stop.cancelled() => None,
         };
-        if self.mode == Mode::Drain && !self.stop.is_cancelled() {
+        if self.context.mode == Mode::Drain && !self.context.stop.is_cancelled() {
             tokio::select! {
                 biased;
-                () = self.emptied() => {
+                () = self.admission.in_flight.emptied() => {
                     let result = ended.unwrap_or(Ok(()));
                     return Claimed { result, deadline: None };
                 }
-                () = self.stop.cancelled() => {}
+                () = self.context.stop.cancelled() => {}
             }
         }
         let stopped_at = Instant::now();
-        let grace_over = stopped_at + self.setup.config.grace;
+        let grace_over = stopped_at + self.context.setup.config.grace;
         let result = match ended {
             Some(result) => result,
             None => tokio::select! {
@@ -198,14 +273,14 @@ impl Run {
             },
         };
         let mut quiet_at = stopped_at;
-        if !self.in_flight.is_empty() {
+        if !self.admission.in_flight.is_empty() {
             // The peers should not count on this relay during its grace period.
-            self.peers.report_soon();
+            self.admission.peers.report_soon();
             if !self.emptied_by(grace_over).await {
                 tracing::warn!(
                     "shutdown timeout reached: aborting running handlers; their messages will be redelivered"
                 );
-                self.kill.cancel();
+                self.deliveries.kill.cancel();
             }
             quiet_at = Instant::now().min(grace_over);
         }
@@ -224,14 +299,8 @@ impl Run {
 
     /// Waits until no row is in flight. Returns false if the deadline passes first.
     async fn emptied_by(&self, deadline: Instant) -> bool {
-        let emptied = tokio::time::timeout_at(deadline, self.emptied());
+        let emptied = tokio::time::timeout_at(deadline, self.admission.in_flight.emptied());
         emptied.await.is_ok()
-    }
-
-    pub(in crate::relay) async fn emptied(&self) {
-        while !self.in_flight.is_empty() {
-            self.in_flight.left(|| !self.in_flight.is_empty()).await;
-        }
     }
 }
 

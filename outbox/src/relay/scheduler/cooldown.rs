@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::relay::Setup;
+use crate::relay::builder::config::Config;
 
 /// A task counts as busy if the time between its claims exceeds its cooldown by less than this. Without `max_delay`, only a busy task
 /// cools down.
@@ -47,11 +47,15 @@ pub(crate) struct Cooldown {
 }
 
 impl Cooldown {
-    pub(in crate::relay) fn of(setup: &Setup, length: Duration) -> Self {
-        let config = &setup.config;
+    /// `watches_file` is true if the store detects the commits of other processes.
+    pub(in crate::relay) fn new(
+        length: Duration,
+        config: &Config,
+        has_listener: bool,
+        watches_file: bool,
+    ) -> Self {
         let max_delay = config.max_delay.map(|it| it.min(config.poll_interval));
-        let has_listener = setup.listeners.is_some();
-        let is_woken = has_listener || setup.store.watch_interval().is_some();
+        let is_woken = has_listener || watches_file;
         Self {
             length,
             max_delay,

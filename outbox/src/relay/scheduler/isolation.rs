@@ -36,7 +36,7 @@ pub(crate) enum Request {
 }
 
 #[derive(Debug)]
-pub(super) struct Isolation {
+pub(crate) struct Isolation {
     now: Instant,
     /// No row is in flight that a crash could harm.
     is_safe_to_crash: bool,
@@ -75,7 +75,7 @@ struct Waits {
 }
 
 impl Isolation {
-    pub(super) fn new(lease: Duration, now: Instant) -> Self {
+    pub(crate) fn new(lease: Duration, now: Instant) -> Self {
         Self {
             now,
             is_safe_to_crash: true,
@@ -94,14 +94,14 @@ impl Isolation {
     }
 
     /// Makes suspects wait for the first round of these tasks, for at most a lease.
-    pub(super) fn begin_with_others(&mut self, tasks: [bool; 2], is_serving: bool) {
+    pub(crate) fn begin_with_others(&mut self, tasks: [bool; 2], is_serving: bool) {
         self.first_rounds = tasks.map(|exists| self.now + self.lease * exists.into());
         if is_serving {
             self.started_up_at = self.now + LONGEST_TURN.min(self.lease / 2);
         }
     }
 
-    pub(super) fn first_run_at(&self) -> Instant {
+    pub(crate) fn first_run_at(&self) -> Instant {
         self.first_rounds
             .into_iter()
             .fold(self.started_up_at, Instant::max)
@@ -109,7 +109,7 @@ impl Isolation {
 
     /// Call this before `admit` and `waits_until`. `is_idle` is true if every row in flight has a parked outcome. `is_safe_to_crash` also
     /// requires that none of those outcomes is from an isolated run.
-    pub(super) fn update(&mut self, now: Instant, is_idle: bool, is_safe_to_crash: bool) {
+    pub(crate) fn update(&mut self, now: Instant, is_idle: bool, is_safe_to_crash: bool) {
         (self.now, self.is_safe_to_crash) = (now, is_safe_to_crash);
         if self.is_running() && is_idle && self.claims == 0 {
             (self.phase, self.pause_at, self.period) = (Phase::Shared, now, self.lease);
@@ -122,13 +122,13 @@ impl Isolation {
     }
 
     /// Records whether the relay's one permit for isolated runs is taken.
-    pub(super) fn set_permit_taken(&mut self, is_taken: bool) {
+    pub(crate) fn set_permit_taken(&mut self, is_taken: bool) {
         let since = self.other_outbox_since.unwrap_or(self.now);
         self.other_outbox_since = (is_taken && self.phase == Phase::Shared).then_some(since);
     }
 
     /// Returns whether the claim is exclusive, or `None` if it must wait.
-    pub(super) fn admit(&mut self, task: Claimant, request: Request) -> Option<bool> {
+    pub(crate) fn admit(&mut self, task: Claimant, request: Request) -> Option<bool> {
         let is_exclusive = request != Request::Due && self.may_isolate();
         if is_exclusive {
             self.phase = Phase::ExclusiveClaim;
@@ -147,14 +147,14 @@ impl Isolation {
         Some(is_exclusive)
     }
 
-    pub(super) fn claim_ended(&mut self) {
+    pub(crate) fn claim_ended(&mut self) {
         self.claims -= 1;
         if self.phase == Phase::ExclusiveClaim {
             self.phase = Phase::Shared;
         }
     }
 
-    pub(super) fn found_suspect(&mut self, task: Claimant, now: Instant) {
+    pub(crate) fn found_suspect(&mut self, task: Claimant, now: Instant) {
         if !self.any(|waits| waits.has_suspect) && now >= self.forget_at {
             (self.pause_at, self.period) = (now + self.lease, self.lease);
         }
@@ -162,27 +162,27 @@ impl Isolation {
         self.rounds[task as usize][1].has_suspect = true;
     }
 
-    pub(super) fn run_started(&mut self) {
+    pub(crate) fn run_started(&mut self) {
         self.phase = Phase::IsolatedRun;
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.phase == Phase::IsolatedRun
     }
 
-    pub(super) fn round_ended(&mut self, task: Claimant) {
+    pub(crate) fn round_ended(&mut self, task: Claimant) {
         let [previous, current] = &mut self.rounds[task as usize];
         *previous = take(current);
         self.first_rounds[task as usize] = self.started_up_at;
     }
 
-    pub(super) fn is_waiting(&self, task: Claimant) -> bool {
+    pub(crate) fn is_waiting(&self, task: Claimant) -> bool {
         let waits = self.waits(task);
         waits.has_suspect || waits.was_refused
     }
 
     /// Returns `None` if the task can continue now, and otherwise the next time at which that can change by itself.
-    pub(super) fn waits_until(&self, task: Claimant) -> Option<Instant> {
+    pub(crate) fn waits_until(&self, task: Claimant) -> Option<Instant> {
         let waits = self.waits(task);
         if (waits.was_refused && self.may_share(task)) || (waits.has_suspect && self.may_isolate())
         {

@@ -7,10 +7,8 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{
-    relay::scheduler::backoff::{Backoffs, random},
-    store::Probe,
-};
+use super::backoff::{Backoffs, random};
+use crate::store::Probe;
 
 /// The first backoff of a route that gave way. It is about as long as a large claim takes.
 const GIVE_WAY: Duration = Duration::from_millis(20);

@@ -1,28 +1,36 @@
 //! Turns a builder into the state that a relay keeps between its runs, and checks that it can start.
 
-mod assemble;
+pub(super) mod assemble;
+mod connections;
+pub(super) mod description;
 pub(super) mod environment;
+pub(super) mod one_of_many;
 mod order_check;
 mod preflight;
+mod renames;
 pub(super) mod served;
 mod sink_check;
+pub(super) mod subscribed;
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use tokio::sync::RwLockReadGuard;
 
 use self::{
     environment::Environment,
+    one_of_many::OneOfMany,
     served::{Ordered, Part, Served},
+    subscribed::Subscribed,
 };
 use super::{
     builder::{config::Config, sources::Plan},
     connection::server::ServerTracker,
-    deliver::blocking::Breaks,
-    fan_out::subscribed::Subscribed,
-    many::OneOfMany,
+    scheduler::cooldown::Cooldown,
     status::{dead_letter_hook::OnDeadLetter, health::HealthState},
-    support::error_text::ErrorTexts,
+    support::{breaks::Breaks, error_text::ErrorTexts},
 };
 use crate::{
     Outbox,
@@ -85,6 +93,12 @@ impl Setup {
                 .wait_for(|has_turn| *has_turn)
                 .await;
         }
+    }
+
+    /// The cooldown of a claiming task, which has this length while the task is busy.
+    pub(super) fn cooldown(&self, length: Duration) -> Cooldown {
+        let watches_file = self.store.watch_interval().is_some();
+        Cooldown::new(length, &self.config, self.listeners.is_some(), watches_file)
     }
 
     pub(super) fn origin(&self) -> Option<Origin> {

@@ -5,12 +5,10 @@ use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
 
+use super::Setup;
 use crate::{
     Error,
-    relay::{
-        Setup,
-        connection::{Connection, with_session, within},
-    },
+    relay::connection::{Connection, with_session, within},
     store::{self, Fault, Store, Uses, fault},
 };
 

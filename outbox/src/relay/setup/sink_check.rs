@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::served::Served;
+use super::{Setup, served::Served};
 use crate::{
     Error, HandlerError,
-    relay::Setup,
     router::{Callee, Work},
 };
 

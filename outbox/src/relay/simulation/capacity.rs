@@ -67,7 +67,7 @@ fn relays_keep_within_their_budget_in_bytes() {
             );
             fleet.is_empty()
         });
-        let counts = fleet.processes[0].run.counters.read();
+        let counts = fleet.processes[0].run.context.counters.read();
         assert_eq!(counts.given_back, 0, "{topics:?}");
     });
 }
@@ -92,7 +92,7 @@ fn messages_above_the_budget_do_not_keep_out_their_predecessors() {
         assert!(locked(&fleet.table).claimed_rows().count() <= 2 * group.len());
         fleet.is_empty()
     });
-    assert_eq!(fleet.processes[0].run.counters.read().claimed, 60);
+    assert_eq!(fleet.processes[0].run.context.counters.read().claimed, 60);
 }
 
 #[test]

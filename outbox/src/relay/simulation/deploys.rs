@@ -100,7 +100,7 @@ impl Fleet {
         });
         let caller = locked(&self.checker).callers(message)[call];
         let process = self.processes.iter().find(|it| it.id == caller);
-        process.expect("it runs").run.stop.cancel();
+        process.expect("it runs").run.context.stop.cancel();
     }
 }
 
@@ -138,14 +138,14 @@ fn new_version(fleet: &mut Fleet) {
     for process in &fleet.processes {
         let holds = |key: &String| {
             locked(&fleet.table).holds(
-                process.run.id,
+                process.run.context.id,
                 Queue::published(VERSIONED.name),
                 LaneKey::of(Some(key)).lane(),
                 None,
             )
         };
         assert_eq!(
-            process.run.setup.health_state.health() != Health::Live,
+            process.run.context.setup.health_state.health() != Health::Live,
             keys.iter().any(holds)
         );
     }
@@ -226,7 +226,7 @@ fn drains(fleet: &mut Fleet) {
     fleet.wait(millis(2_000));
     // The drains run beside a serving relay, or alone.
     if one_in(2) {
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
         fleet.within(HANDOVER, Fleet::has_stopped);
     }
     let (serving, topic) = (fleet.processes.len(), pick(&[PLAIN, ORDERED]));

@@ -61,7 +61,7 @@ fn replicas_hold_whole_lanes(fleet: &mut Fleet) {
         fleet.events(&DOOR, "key", millis(below(5_000)));
     }
     match one_in(2) {
-        true => fleet.processes[0].run.stop.cancel(),
+        true => fleet.processes[0].run.context.stop.cancel(),
         false => drop(fleet.processes.remove(0)),
     }
     fleet.events(&DOOR, "key", millis(15_000));
@@ -73,7 +73,7 @@ fn replicas_hold_whole_lanes(fleet: &mut Fleet) {
         };
         let lanes = it.processes.iter().map(|process| {
             (0..LANES)
-                .filter(|lane| holds(process.run.id, *lane))
+                .filter(|lane| holds(process.run.context.id, *lane))
                 .count()
         });
         lanes.clone().sum::<usize>() == LANES && lanes.min() == Some(LANES / it.processes.len())
@@ -95,7 +95,7 @@ fn added_variant(fleet: &mut Fleet) {
         // `build` waits this long before the new variant can be published.
         fleet.events(&DOOR[..3], "key", millis(1_500));
         fleet.events(&DOOR, "key", millis(below(8_000)));
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
     }
     fleet.events(&DOOR, "key", millis(3_000));
 }

@@ -89,7 +89,10 @@ fn sound_replicas_that_commit_and_skip_messages_stay_live() {
         );
         fleet.steady_traffic(millis(1_000), &[Kind::Healthy]);
         for process in &fleet.processes {
-            assert_eq!(process.run.setup.health_state.health(), Health::Live);
+            assert_eq!(
+                process.run.context.setup.health_state.health(),
+                Health::Live
+            );
         }
     }
 }
@@ -157,7 +160,10 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
 fn a_message_leaves_a_broken_replica_although_its_lane_is_busy() {
     RANDOM.set(Some(first_seed()));
     let mut fleet = fleet(&[ORDERED], 2, 1, Defect::Errors);
-    let (queue, broken) = (Queue::published(ORDERED.name), fleet.processes[0].run.id);
+    let (queue, broken) = (
+        Queue::published(ORDERED.name),
+        fleet.processes[0].run.context.id,
+    );
     let lane = (0..LANES).find(|lane| locked(&fleet.table).holds(broken, queue, *lane, None));
     let keys = (0..).map(|n| format!("key-{n}"));
     let mut keys = keys.filter(|key| Some(LaneKey::of(Some(key)).lane()) == lane);
@@ -193,7 +199,10 @@ fn the_lanes_of_an_enum_come_together_again_after_a_bad_event() {
                 DOOR.iter()
                     .all(|topic| table.holds(relay, Queue::published(topic.name), *lane, None))
             };
-            fleet.processes.iter().any(|process| holds(process.run.id))
+            fleet
+                .processes
+                .iter()
+                .any(|process| holds(process.run.context.id))
         };
         assert_eq!(
             (0..LANES).filter(is_whole).count(),
@@ -212,7 +221,7 @@ fn wait_without_claims(fleet: &mut Fleet, first: Kind) {
         }
     }
     fleet.wait(millis(15_000));
-    let claimed = |fleet: &Fleet| fleet.processes[0].run.counters.read().claimed;
+    let claimed = |fleet: &Fleet| fleet.processes[0].run.context.counters.read().claimed;
     let before = claimed(fleet);
     fleet.wait(millis(20_000));
     assert_eq!(

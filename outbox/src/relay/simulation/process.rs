@@ -16,7 +16,13 @@ use super::{
 };
 use crate::{
     Error, Outbox, Relay,
-    relay::{Common, Counts, Mode, Run, Setup, builder::config::Config, support::locked},
+    relay::{
+        Counts, Mode,
+        builder::config::Config,
+        run::{Common, Run},
+        setup::{Setup, assemble::setup_of},
+        support::locked,
+    },
     store::{
         DbTime,
         memory::{MemoryStore, Table},
@@ -133,9 +139,8 @@ impl Settings {
                 .iter()
                 .any(|topic| topic.name == entry.info.topic)
         });
-        let mut setup = builder
-            .setup(state, Outbox::default(), &unused)
-            .expect("valid settings");
+        let mut setup =
+            setup_of(&builder, state, Outbox::default(), &unused).expect("valid settings");
         setup.listeners = self.listens.then(|| Arc::clone(&store) as _);
         setup.store = store;
         let common = Common::new(&setup.config, Arc::default(), CancellationToken::new());

@@ -19,12 +19,13 @@ use super::{RANDOM, millis, process::Settings, service::Service};
 use crate::{
     handler::lease::Lease,
     relay::{
-        Mode, Run,
+        Mode,
         deliver::{
             leased::Leased,
             rows::{CallRows, Joining},
         },
         ordered::keys::{Blocked, InOrder},
+        run::Run,
     },
     row::lane::LaneKey,
     store::{
@@ -62,11 +63,11 @@ fn claimed() -> (
         let transaction = table.publish("ordered", "key", number, true);
         let row = table.uncommitted[&transaction].claimed(DbTime::default());
         let (slot, lease) = (
-            run.ordered_topics[0].lanes.add(key, row.due_at),
+            run.ordered.topics[0].lanes.add(key, row.due_at),
             Lease::new(claimed_at + millis(600_000)),
         );
         let leased = Leased::new(
-            &run,
+            &run.deliveries,
             setup.ordered[0].first,
             row,
             lease,
@@ -86,7 +87,7 @@ fn claimed() -> (
 #[tokio::test]
 async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
     let (run, _outcomes, key, [first, second, _third]) = claimed();
-    let (_, first) = run.ordered_topics[0]
+    let (_, first) = run.ordered.topics[0]
         .add(vec![(key, first), (key, second)], false)
         .remove(0);
     first.leased.lease.take();
@@ -106,7 +107,7 @@ async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
     let next = thread::scope(|threads| {
         threads.spawn(|| call.settle(0, |_| Verdict::Delivered));
         halt.0.wait();
-        let next = run.ordered_topics[0].next(key, None);
+        let next = run.ordered.topics[0].next(key, None);
         halt.0.wait();
         next
     });
@@ -120,7 +121,7 @@ async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
 async fn a_concurrent_claim_does_not_reorder_the_outcomes_of_a_failed_key() {
     let (run, mut outcomes, key, rows) = claimed();
     let ids = rows.each_ref().map(|row| row.leased.row.id);
-    let ([first, second, third], topic) = (rows, &run.ordered_topics[0]);
+    let ([first, second, third], topic) = (rows, &run.ordered.topics[0]);
     let (_, first) = topic
         .add(vec![(key, first), (key, second)], false)
         .remove(0);

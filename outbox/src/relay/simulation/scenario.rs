@@ -175,7 +175,7 @@ impl Scenario {
             _ => {
                 match below(6) {
                     0 => drop(locked(&self.checker).crashed.insert(process.id)),
-                    1 => process.run.stop.cancel(),
+                    1 => process.run.context.stop.cancel(),
                     2 => process.is_frozen = true,
                     _ => {
                         *locked(&process.network) =

@@ -30,7 +30,7 @@ fn idle_relays() -> impl Iterator<Item = Fleet> {
 #[test]
 fn an_idle_relay_stops_at_once() {
     for mut fleet in idle_relays() {
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
         fleet.within(STEP, Fleet::has_stopped);
     }
 }
@@ -46,7 +46,7 @@ fn an_unresponsive_database_delays_a_shutdown_by_at_most_two_seconds() {
         }
         *locked(&fleet.processes[0].network) = Network::Silent;
         fleet.wait(millis(below(1_500)));
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
         fleet.within(millis(2_000 + 1_000 * calls), Fleet::has_stopped);
     }
 }
@@ -85,7 +85,7 @@ fn a_start_and_a_stop_take_no_operations_for_further_ordered_topics() {
         let topics = features.iter().flat_map(|n| FEATURES[*n]).copied();
         let mut fleet = Fleet::new(Settings::usual(topics.collect(), false), 1);
         fleet.wait(millis(800));
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
         fleet.within(millis(2_000), Fleet::has_stopped);
         locked(&fleet.table).operations
     };
@@ -111,7 +111,7 @@ fn at_half_of_their_capacity_no_relay_of_four_runs_more_than_two_fifths() {
     }
     fleet.within(millis(3_000), Fleet::is_empty);
     for process in &fleet.processes {
-        let delivered = process.run.counters.read().delivered;
+        let delivered = process.run.context.counters.read().delivered;
         assert!(delivered <= 120, "{delivered} of 300");
     }
 }
@@ -140,7 +140,7 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
         LaneKey::of(Some("short")).lane(),
     );
     let holds = |fleet: &Fleet, relay: usize| {
-        locked(&fleet.table).holds(fleet.processes[relay].run.id, queue, lane, None)
+        locked(&fleet.table).holds(fleet.processes[relay].run.context.id, queue, lane, None)
     };
     for _ in 0..10 {
         let mut settings = Settings::usual(vec![ORDERED], true);
@@ -150,7 +150,7 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
         fleet.publish(ORDERED, "long", Kind::Healthy, millis(20_000));
         fleet.within(millis(5_000), |it| locked(&it.checker).calls.len() == 2);
         fleet.start();
-        fleet.processes[0].run.stop.cancel();
+        fleet.processes[0].run.context.stop.cancel();
         fleet.wait(short - 3 * STEP);
         assert!(holds(&fleet, 0));
 

@@ -5,9 +5,9 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use crate::{Relay, meter, relay::RelayHandle, store::Backlog};
+use crate::{meter, store::Backlog};
 
-/// The state of a source in one relay. Returned by [`Relay::sources`]. The numbers are updated about every five seconds.
+/// The state of a source in one relay. Returned by [`Relay::sources`](crate::Relay::sources). The numbers are updated about every five seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SourceStatus {
@@ -37,7 +37,7 @@ pub enum SourceState {
     Reading,
     /// The stored messages have reached `max_backlog` or `max_stuck`, so the relay does not read.
     Full,
-    /// The broker or the database fails. [`Relay::health`] has the reason.
+    /// The broker or the database fails. [`Relay::health`](crate::Relay::health) has the reason.
     Failing,
 }
 
@@ -66,26 +66,6 @@ impl SourceState {
 impl fmt::Display for SourceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
-    }
-}
-
-impl<S> Relay<S> {
-    /// Returns the state and the lag of each [source](crate::docs::receiving), sorted by name. Does not access the database.
-    #[must_use]
-    pub fn sources(&self) -> Vec<SourceStatus> {
-        self.setup
-            .sources
-            .iter()
-            .map(|plan| plan.status.get())
-            .collect()
-    }
-}
-
-impl RelayHandle {
-    /// See [`Relay::sources`].
-    #[must_use]
-    pub fn sources(&self) -> Vec<SourceStatus> {
-        self.sources.iter().map(|plan| plan.status.get()).collect()
     }
 }
 
@@ -120,7 +100,7 @@ impl Shared {
         self.update(|status| (status.backlog, status.stuck) = (backlog.waiting, backlog.stuck));
     }
 
-    fn get(&self) -> SourceStatus {
+    pub(in crate::relay) fn get(&self) -> SourceStatus {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

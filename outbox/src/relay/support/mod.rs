@@ -1,5 +1,7 @@
 //! Small helpers that all parts of the relay use. They import none of those parts.
 
+#[cfg(feature = "_relay")]
+pub(super) mod breaks;
 pub(super) mod error_text;
 pub(super) mod log_limit;
 

@@ -10,10 +10,11 @@ use crate::{
     Error,
     error::Context as _,
     relay::{
-        Common, Mode, Relay, Run,
+        Mode, Relay,
         connection::with_session,
         deliver::{dispatch, settle, workers::Workers},
         ordered,
+        run::{Common, Run},
         scheduler::limits::Limiter,
         setup::served::Part,
     },
@@ -98,7 +99,7 @@ impl Relay {
         let (admin, served) = (setup.store.admin(), &setup.served[receiver.served]);
         let claim = Claim {
             route: served.route,
-            relay: run.id,
+            relay: run.context.id,
             limit: 1,
             bytes: 1,
             token: Uuid::new_v4(),
@@ -128,7 +129,7 @@ impl Relay {
             let outcome = tokio::select! {
                 biased;
                 outcome = outcomes.recv() => outcome,
-                () = run.emptied() => None,
+                () = run.admission.in_flight.emptied() => None,
             };
             let Some(mut outcome) = outcome else {
                 return false;
@@ -141,15 +142,26 @@ impl Relay {
                 Verdict::Delivered | Verdict::Kept | Verdict::Remembered
             );
             if !loses_lease && to_settle.send(outcome.without_backoff()).is_ok() {
-                run.emptied().await;
+                run.admission.in_flight.emptied().await;
             }
             is_success
         };
-        let settler = Box::pin(settle::run(Arc::clone(&run), settlements, done.clone()));
-        let groups = Box::pin(ordered::group::gate::run(Arc::clone(&run), done.clone()));
+        let settler = Box::pin(settle::run(
+            &run.context,
+            &run.admission.in_flight,
+            &run.deliveries.reporter,
+            settlements,
+            &done,
+        ));
+        let groups = Box::pin(ordered::group::gate::run(
+            &run.context,
+            &run.ordered.gate,
+            &run.admission.slots,
+            &done,
+        ));
         let (is_success, (), ()) = tokio::join!(delivery, settler, groups);
-        run.deliveries.close();
-        run.deliveries.wait().await;
+        run.deliveries.tasks.close();
+        run.deliveries.tasks.wait().await;
         run.close_connections().await;
         if loses_lease {
             // A reclaim grants one more run after a last attempt that was lost.
@@ -163,11 +175,11 @@ impl Relay {
     }
 }
 
-fn start(run: &Arc<Run>, receiver: Receiver, stored: &StoredRow, row: Claimed, token: Uuid) {
+fn start(run: &Run, receiver: Receiver, stored: &StoredRow, row: Claimed, token: Uuid) {
     let Some(topic) = receiver.ordered else {
-        let workers = Workers::new(&run.deliveries);
+        let workers = Workers::new(&run.deliveries.tasks);
         return dispatch::spawn(
-            run,
+            &run.deliveries,
             receiver.served,
             &workers,
             vec![row],
@@ -187,5 +199,5 @@ fn start(run: &Arc<Run>, receiver: Receiver, stored: &StoredRow, row: Claimed, t
         snapshot: None,
         row,
     };
-    ordered::deliver::spawn_one(run, topic, row);
+    ordered::deliver::spawn_one(&run.ordered, topic, row);
 }

@@ -15,9 +15,10 @@ use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use super::{
-    Relay, RelayBuilder, Setup,
+    Relay, RelayBuilder,
     receive::writer::{Failure, Pending, Writer},
-    setup::served::Served,
+    setup::{Setup, served::Served},
+    upkeep::unrouted,
 };
 use crate::{
     Error,
@@ -113,7 +114,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         fn find(setup: &Setup) -> BoxFuture<'_, Result<Vec<Unrouted>, Error>> {
             Box::pin(async {
                 let mut connection = setup.connection(setup.config.store_timeout);
-                let found = setup.unrouted(&mut connection, Duration::ZERO).await;
+                let found = unrouted::find(setup, &mut connection, Duration::ZERO).await;
                 connection.close().await;
                 found
             })

@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{clock::ClockWatch, description::HOST};
+use super::{clock::ClockWatch, history::History};
 use crate::{
     Error,
     relay::{
-        Mode, Run,
+        Mode,
         builder::service_file::ServiceFile,
         connection::{Connection, with_session},
-        traffic::history::History,
+        setup::description::HOST,
+        state::{context::RunContext, peers::Peers, tally::Tallies},
     },
     store::{ALIVE, RecentWork, Registration, traffic::FiguresByQueue},
 };
@@ -22,7 +23,10 @@ const INTERVAL: Duration = Duration::from_secs(ALIVE.as_secs() / 3);
 /// A relay that has sent no heartbeat for this long is deleted from the register.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub(crate) struct Heartbeat {
+pub(crate) struct Heartbeat<'r> {
+    run: &'r RunContext,
+    peers: &'r Peers,
+    tallies: &'r Tallies,
     /// When the next heartbeat is due. `None` in a drain, which sends no heartbeats.
     due_at: Option<Instant>,
     /// Set for one heartbeat after a failure, so that a service file that the server refuses can't keep the relay out of the register.
@@ -37,9 +41,12 @@ pub(crate) struct Heartbeat {
     clock: ClockWatch,
 }
 
-impl Heartbeat {
-    pub(crate) fn of(run: &Run) -> Self {
+impl<'r> Heartbeat<'r> {
+    pub(crate) fn new(run: &'r RunContext, peers: &'r Peers, tallies: &'r Tallies) -> Self {
         Self {
+            run,
+            peers,
+            tallies,
             due_at: (run.mode == Mode::Serve).then(Instant::now),
             omits_service_file: false,
             has_begun: false,
@@ -69,34 +76,27 @@ impl Heartbeat {
         }
     }
 
-    pub(crate) async fn send(
-        &mut self,
-        run: &Run,
-        connection: &mut Connection,
-    ) -> Result<(), Error> {
-        let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
+    pub(crate) async fn send(&mut self, connection: &mut Connection) -> Result<(), Error> {
+        let taken = std::mem::replace(&mut self.has_begun, true).then(|| self.tallies.take());
         let (figures, activity) = taken.unzip();
         self.activity = activity.unwrap_or_default();
         let asked_at = Instant::now();
         let now = connection.check_server().await?;
         self.clock.read(now, asked_at);
-        run.peers.turns().clock = Some((now, Instant::now()));
+        self.peers.turns().clock = Some((now, Instant::now()));
         self.unreported = figures;
-        self.register(run, connection)
+        self.register(connection)
             .await
             .inspect_err(|_| self.unreported = None)
     }
 
     /// Updates the relay's entry, without ending the current interval of its traffic.
-    pub(crate) async fn register(
-        &mut self,
-        run: &Run,
-        connection: &mut Connection,
-    ) -> Result<(), Error> {
+    pub(crate) async fn register(&mut self, connection: &mut Connection) -> Result<(), Error> {
+        let run = self.run;
         let active = run
             .setup
             .active()
-            .map(|route| (run.setup.served[route].route, run.report_on(route)));
+            .map(|route| (run.setup.served[route].route, self.peers.report_on(route)));
         let (routes, reports): (Vec<_>, Vec<_>) = active.unzip();
         let mut unavailable = run.setup.health_state.unavailable();
         unavailable.extend(run.setup.environment.leaves(&routes));
@@ -122,34 +122,34 @@ impl Heartbeat {
         let sent = with_session!(connection, "registering the relay", |session| session
             .heartbeat(run.id, &served, FORGET_AFTER));
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
-        sent.map(|()| run.peers.has_reported(reports))
+        sent.map(|()| self.peers.has_reported(reports))
     }
 
     /// Adds the counts of the last heartbeat to the history, unless that was already done.
-    pub(crate) async fn report_traffic(&mut self, run: &Run, connection: &mut Connection) {
+    pub(crate) async fn report_traffic(&mut self, connection: &mut Connection) {
         if let Some(figures) = self.unreported.take() {
-            self.history.report(run, connection, &figures).await;
+            self.history.report(self.run, connection, &figures).await;
         }
     }
 
     /// Removes the relay from the register when it stops, and reports its remaining counts.
-    pub(crate) async fn end(mut self, run: &Run, connection: &mut Connection) {
+    pub(crate) async fn end(mut self, connection: &mut Connection) {
         if self.due_at.is_none() {
             return;
         }
-        let id = run.id;
+        let id = self.run.id;
         // If this fails, the entry expires on its own.
         let removed = with_session!(connection, "unregistering the relay", |session| session
             .unregister(id));
         if removed.is_ok() {
-            if run.is_notified() {
+            if self.run.is_notified() {
                 // Otherwise the peers notice within a few seconds.
                 let _ = with_session!(connection, "notifying other relays", |session| session
                     .notify_relays());
             }
-            self.report_traffic(run, connection).await;
-            self.unreported = Some(run.tallies.take().0).filter(|figures| !figures.is_empty());
-            self.report_traffic(run, connection).await;
+            self.report_traffic(connection).await;
+            self.unreported = Some(self.tallies.take().0).filter(|figures| !figures.is_empty());
+            self.report_traffic(connection).await;
         }
     }
 }

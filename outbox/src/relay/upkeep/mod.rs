@@ -1,10 +1,13 @@
-//! A relay's maintenance work: heartbeats, purges, and the search for stranded rows.
+//! A relay's maintenance work: renewals of leases, heartbeats, the view of other relays, purges, recurring messages, and the search for
+//! stranded rows.
 
 mod clock;
-mod description;
-pub(super) mod heartbeat;
+mod heartbeat;
+mod history;
+pub(super) mod peers;
 pub(super) mod purge;
+pub(super) mod renew;
 #[cfg(feature = "schedule")]
 pub(super) mod schedules;
 pub(super) mod stranded;
-mod unrouted;
+pub(super) mod unrouted;

@@ -1,6 +1,6 @@
 //! Deletes rows past their retention, on the relay that holds the maintenance lock.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -9,10 +9,10 @@ use crate::{
     Error,
     operator::retention::{CHUNK, INBOX, Purging, Retention, rest},
     relay::{
-        Run,
         connection::{Connection, with_session},
-        run::{activity::Task, periodic::Periodic},
+        state::{activity::Task, context::RunContext},
         status::health::Operation,
+        task::periodic::{Periodic, repeat},
     },
     store::{Store, Uses},
 };
@@ -27,20 +27,20 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
 
 /// Purges periodically, unless another relay of the outbox holds the maintenance lock.
-pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
+pub(crate) async fn run(run: &RunContext, done: &CancellationToken) {
     let config = &run.setup.config;
     let purger = Purger {
-        run: &run,
+        run,
         interval: interval(config.retention, config.poll_interval),
         began: None,
         may_hold_lock: false,
         unrecorded: config.retention.inbox,
     };
-    run.repeat(purger, &done).await;
+    repeat(run, purger, done).await;
 }
 
 struct Purger<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
     interval: Duration,
     /// When the last purge began.
     began: Option<Instant>,
@@ -154,7 +154,7 @@ pub(crate) fn interval(retention: Retention, poll_interval: Duration) -> Duratio
 /// Runs one purge if this relay holds or acquires the lock, and returns the number of deleted rows. Sets `mine` to whether this
 /// relay may be holding the lock.
 async fn purge(
-    run: &Run,
+    run: &RunContext,
     connection: &mut Connection,
     interval: Duration,
     mine: &mut bool,

@@ -1,9 +1,6 @@
 //! Publishes recurring messages. Each tick is published once, however many relays run.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -11,11 +8,11 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Error, meter,
     relay::{
-        Run,
         connection::{Connection, with_session},
-        run::periodic::Periodic,
         scheduler::backoff::Backoff,
+        state::{context::RunContext, wake::Wake},
         status::health::Operation,
+        task::periodic::{Periodic, repeat},
     },
     schedule::Scheduled,
     store::{LastTicks, NextTick},
@@ -31,22 +28,29 @@ const SHORT: Duration = Duration::from_secs(5);
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(10 * 60);
 
 /// Publishes ticks as they become due, until `done` is cancelled.
-pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
+pub(in crate::relay) async fn run(run: &RunContext, wake: &Wake, done: &CancellationToken) {
     let timer = Timer {
-        run: &run,
+        run,
+        wake,
         backoff: Backoff::default(),
         next_at: None,
     };
-    run.repeat(timer, &done).await;
+    repeat(run, timer, done).await;
 }
 
 /// Publishes the ticks that are currently due.
-pub(in crate::relay) async fn drain(run: &Run) -> Result<(), Error> {
+pub(in crate::relay) async fn drain(run: &RunContext, wake: &Wake) -> Result<(), Error> {
     if run.setup.schedules.is_empty() {
         return Ok(());
     }
     let connection = &mut run.connection(run.setup.config.store_timeout);
-    let published = Publisher { run, connection }.all_due().await;
+    let published = Publisher {
+        run,
+        wake,
+        connection,
+    }
+    .all_due()
+    .await;
     connection.close().await;
     match published {
         Err(error) if error.is_connection() || error.is_timeout() || error.is_retryable() => {
@@ -62,7 +66,8 @@ pub(in crate::relay) async fn drain(run: &Run) -> Result<(), Error> {
 }
 
 struct Timer<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
+    wake: &'r Wake,
     backoff: Backoff,
     next_at: Option<Instant>,
 }
@@ -79,7 +84,14 @@ impl Periodic for Timer<'_> {
 
     async fn work(&mut self, connection: &mut Connection) {
         let run = self.run;
-        let published = Publisher { run, connection }.all_due().await;
+        let wake = self.wake;
+        let published = Publisher {
+            run,
+            wake,
+            connection,
+        }
+        .all_due()
+        .await;
         self.next_at = Some(match &published {
             Ok(next) => {
                 self.backoff.reset();
@@ -94,7 +106,8 @@ impl Periodic for Timer<'_> {
 }
 
 struct Publisher<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
+    wake: &'r Wake,
     connection: &'r mut Connection,
 }
 
@@ -179,7 +192,7 @@ impl Publisher<'_> {
                     due.missed
                 );
             }
-            run.wake.look();
+            self.wake.look();
             if let Some(error) = failed {
                 return Err(error);
             }

@@ -10,10 +10,10 @@ use super::unrouted::UnroutedWatch;
 use crate::{
     Error,
     relay::{
-        Run,
         connection::{Connection, with_session},
-        run::periodic::Periodic,
+        state::context::RunContext,
         status::{counts::add, health::Operation},
+        task::periodic::{Periodic, repeat},
     },
     router::forwards::kept,
     row::{lane::LANES, route::Queue},
@@ -32,17 +32,21 @@ const CHUNK: u32 = 2_000;
 const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
 
 /// Checks after each heartbeat, until `done` is cancelled. A check can be slow, so it does not use the connection for renewals.
-pub(crate) async fn run(run: Arc<Run>, has_registered: Arc<Notify>, done: CancellationToken) {
+pub(crate) async fn run(
+    run: Arc<RunContext>,
+    has_registered: Arc<Notify>,
+    done: CancellationToken,
+) {
     let search = Search {
         run: &run,
         has_registered,
         unrouted: UnroutedWatch::new(&run),
     };
-    run.repeat(search, &done).await;
+    repeat(&run, search, &done).await;
 }
 
 struct Search<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
     has_registered: Arc<Notify>,
     unrouted: UnroutedWatch,
 }
@@ -64,7 +68,7 @@ impl Periodic for Search<'_> {
 
 /// Dead-letters rows with an invalid topic, deals with ordered rows that this relay's handlers can't take, and deletes remembered
 /// messages whose dedup window has ended. Returns true if it should be repeated soon.
-pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
+pub(crate) async fn check(run: &RunContext, connection: &mut Connection) -> bool {
     let checked = async {
         run.setup.check_tables(connection).await?;
         invalid_topics(run, connection).await?;
@@ -80,7 +84,7 @@ pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
         .unwrap_or(false)
 }
 
-async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Error> {
+async fn invalid_topics(run: &RunContext, connection: &mut Connection) -> Result<(), Error> {
     let mut served: Vec<_> = run.setup.served.iter().map(|served| served.topic).collect();
     served.sort();
     served.dedup();
@@ -97,7 +101,7 @@ async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Er
 }
 
 /// Rows in lanes are only claimed by a relay whose type for the topic is `ordered`. Returns whether any rows left their lanes.
-async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Error> {
+async fn ordered_rows(run: &RunContext, connection: &mut Connection) -> Result<bool, Error> {
     let setup = &run.setup;
     let routes = setup
         .routes()

@@ -9,8 +9,9 @@ use tokio::time::Instant;
 use crate::{
     Error,
     relay::{
-        Run, Setup,
         connection::{Connection, with_session},
+        setup::Setup,
+        state::context::RunContext,
     },
     store::Unrouted,
 };
@@ -29,7 +30,7 @@ pub(super) struct UnroutedWatch {
 }
 
 impl UnroutedWatch {
-    pub(super) fn new(run: &Run) -> Self {
+    pub(super) fn new(run: &RunContext) -> Self {
         Self {
             interval: INTERVAL.min(2 * run.setup.config.lease),
             checked_at: Instant::now(),
@@ -39,7 +40,7 @@ impl UnroutedWatch {
 
     pub(super) async fn check_if_due(
         &mut self,
-        run: &Run,
+        run: &RunContext,
         connection: &mut Connection,
     ) -> Result<(), Error> {
         let now = Instant::now();
@@ -47,7 +48,7 @@ impl UnroutedWatch {
             return Ok(());
         }
         self.checked_at = now;
-        let found = run.setup.unrouted(connection, Unrouted::GRACE).await?;
+        let found = find(&run.setup, connection, Unrouted::GRACE).await?;
         let earlier = std::mem::take(&mut self.warnings);
         for unrouted in found {
             let name = (unrouted.topic.clone(), unrouted.version);
@@ -77,20 +78,18 @@ impl UnroutedWatch {
     }
 }
 
-impl Setup {
-    /// The messages that neither this relay nor a running one serves.
-    pub(in crate::relay) async fn unrouted(
-        &self,
-        connection: &mut Connection,
-        min_age: Duration,
-    ) -> Result<Vec<Unrouted>, Error> {
-        let own: Vec<_> = self
-            .served
-            .iter()
-            .map(|served| (served.route, served.retry.is_ordered))
-            .collect();
-        with_session!(connection, "looking for unrouted messages", |session| {
-            session.unrouted_messages(&own, min_age)
-        })
-    }
+/// The messages that neither this relay nor a running one serves.
+pub(crate) async fn find(
+    setup: &Setup,
+    connection: &mut Connection,
+    min_age: Duration,
+) -> Result<Vec<Unrouted>, Error> {
+    let own = setup
+        .served
+        .iter()
+        .map(|served| (served.route, served.retry.is_ordered));
+    let own: Vec<_> = own.collect();
+    with_session!(connection, "looking for unrouted messages", |session| {
+        session.unrouted_messages(&own, min_age)
+    })
 }

@@ -3,7 +3,7 @@
 //! Correctness relies on polling, so any failure here delays a message by at most one poll interval. A listener that may be
 //! broken is replaced. The relay polls after each new listener connects, because notifications sent in between are lost.
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{fmt, future::Future, time::Duration};
 
 use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
@@ -15,9 +15,9 @@ use super::{
 use crate::{
     Error, meter,
     relay::{
-        Run,
         connection::{until_stopped, with_session, within},
         scheduler::{backoff::Backoff, turns::SECOND_LOOK},
+        state::{context::RunContext, peers::Peers, wake::Wake},
         status::health::Operation,
     },
     store::{Listener, ListenerFactory, Notification, Pong},
@@ -27,14 +27,21 @@ use crate::{
 const WRONG_PLACE: Duration = Duration::from_secs(60);
 
 /// Listens until the relay stops.
-pub(crate) async fn run(run: Arc<Run>, listeners: Arc<dyn ListenerFactory>) {
+pub(crate) async fn run(
+    run: &RunContext,
+    peers: &Peers,
+    wake: &Wake,
+    listeners: &dyn ListenerFactory,
+) {
     let config = &run.setup.config;
     let listening = ListenerTask {
-        listeners: &*listeners,
+        listeners,
         heartbeat: config.heartbeat(),
         timeout: config.store_timeout,
-        audience: Audience::of(&run.setup),
-        run: &run,
+        audience: Audience::new(&run.setup, peers, wake),
+        run,
+        peers,
+        wake,
     };
     listening.serve().await;
 }
@@ -43,8 +50,10 @@ struct ListenerTask<'a> {
     listeners: &'a dyn ListenerFactory,
     heartbeat: Duration,
     timeout: Duration,
-    audience: Audience,
-    run: &'a Arc<Run>,
+    audience: Audience<'a>,
+    run: &'a RunContext,
+    peers: &'a Peers,
+    wake: &'a Wake,
 }
 
 /// Why a listener ended.
@@ -96,7 +105,7 @@ impl ListenerTask<'_> {
                         meter::listener_reconnected();
                     }
                     backoff.reset();
-                    self.run.peers.set_listening(true);
+                    self.peers.set_listening(true);
                     let Err(ended) = self.listen(&mut *listener).await else {
                         // If this fails, a successor takes over at its next ping.
                         let _ = self
@@ -104,9 +113,9 @@ impl ListenerTask<'_> {
                             .await;
                         return;
                     };
-                    self.run.peers.set_listening(false);
+                    self.peers.set_listening(false);
                     // The relay may have left messages to a peer that has failed too.
-                    self.run.wake.look();
+                    self.wake.look();
                     ended
                 }
                 Err(ended) => ended,
@@ -165,7 +174,7 @@ impl ListenerTask<'_> {
             Err(_) => return Err(Ended::Unheard),
         }
         // Poll for messages that were committed, and lanes that were released, before the listener was ready.
-        self.run.wake.asked();
+        self.wake.asked();
         Ok(listener)
     }
 
@@ -180,7 +189,7 @@ impl ListenerTask<'_> {
                 self.listeners,
                 self.heartbeat,
                 self.timeout,
-                &|| self.run.look_in_turn(),
+                &|| self.audience.look_in_turn(),
                 &received,
             )
             .await
@@ -209,7 +218,7 @@ impl ListenerTask<'_> {
                 beat_at = Instant::now() + self.heartbeat;
             }
             if look_at.take_if(|at| *at <= Instant::now()).is_some() {
-                run.wake.look_unordered();
+                self.wake.look_unordered();
             }
             let next = tokio::select! {
                 biased;
@@ -220,15 +229,15 @@ impl ListenerTask<'_> {
             match next {
                 Notification::Published(announced) => {
                     received.add();
-                    self.audience.tell(run, announced);
+                    self.audience.tell(announced);
                     if !self.audience.has_route_for(announced) {
                         continue;
                     }
                 }
-                Notification::Poll => run.look_in_turn(),
+                Notification::Poll => self.audience.look_in_turn(),
                 Notification::Look => {
-                    run.wake.asked();
-                    run.peers.read_soon();
+                    self.wake.asked();
+                    self.peers.read_soon();
                     // The notify leader may have resigned. One ping covers a burst of these notifications.
                     beat_at = beat_at.min(Instant::now() + Duration::from_millis(50));
                 }
@@ -236,7 +245,7 @@ impl ListenerTask<'_> {
                 Notification::Lost => return Err(Ended::Lost(None)),
             }
             // The relay whose turn it is may be dead or busy. With a short interval, the next poll covers that.
-            if run.setup.config.poll_interval > SECOND_LOOK && run.peers.turns().are_shared() {
+            if run.setup.config.poll_interval > SECOND_LOOK && self.peers.turns().are_shared() {
                 look_at.get_or_insert(Instant::now() + SECOND_LOOK);
             }
         }

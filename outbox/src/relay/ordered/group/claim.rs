@@ -9,11 +9,14 @@ use tokio::time::Instant;
 
 use crate::{
     Error,
-    relay::ordered::{
-        Lane, LaneHolder, RoundKind, Step,
-        fetch::ClaimKind,
-        maintain::TopicLane,
-        topic::{ClaimedBy, LastTurn},
+    relay::{
+        ordered::{
+            LaneHolder, RoundKind,
+            fetch::ClaimKind,
+            maintain::TopicLane,
+            topic::{ClaimedBy, Lane, LastTurn},
+        },
+        task::polling::{Step, before_claims},
     },
     row::lane::LANES,
 };
@@ -62,7 +65,7 @@ impl LaneHolder<'_> {
         full_round_at: Instant,
     ) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
-        self.run.before_claims(connection, cutoff).await?;
+        before_claims(self.run, connection, cutoff).await?;
         let (mut groups, mut announced) =
             (BTreeSet::new(), vec![[false; LANES]; self.topics.len()]);
         for (topic, lane) in lanes {

@@ -23,13 +23,16 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::places::Places;
 use crate::{
     Error,
     relay::{
-        Mode, Run,
+        Mode,
         connection::{Connection, until_stopped, with_session},
-        deliver::leased::Leased,
+        deliver::{Deliveries, leased::Leased},
+        ordered::deliver::OrderedDeliveries,
+        scheduler::slots::Slots,
+        setup::subscribed::GROUP_LIST_AGE,
+        state::{context::RunContext, places::Places},
         status::health::Operation,
         support::locked,
     },
@@ -53,9 +56,6 @@ const UNTIL_LISTED: Duration = Duration::from_secs(4);
 /// The shortest and the longest time between two checks for a message that waits in memory.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
-
-/// How long the list of a group's queues is used before it is read again.
-pub(in crate::relay) const FRESH: Duration = Duration::from_secs(1);
 
 /// Upper limit on the keys of one statement.
 pub(super) const KEYS: usize = 500;
@@ -170,11 +170,13 @@ impl Cleared {
     /// Waits for the earlier messages that the key has in the group's other topics. Returns a verdict if the row cannot be delivered.
     pub(in crate::relay::ordered) async fn check(
         &mut self,
+        ordered: &OrderedDeliveries,
         topic: usize,
         key: LaneKey,
         leased: &mut Leased,
     ) -> Option<Verdict> {
-        let (run, row) = (Arc::clone(&leased.run), &leased.row);
+        let Deliveries { run, in_flight, .. } = &*ordered.deliveries;
+        let row = &leased.row;
         let position = (row.due_at, leased.seq, row.id);
         if self.rows > 0 && self.before.is_none_or(|before| position < before) {
             self.rows -= 1;
@@ -182,16 +184,16 @@ impl Cleared {
         }
         let checked = async {
             if let Some(place) = &leased.place
-                && place.wait(&run.in_flight).await
+                && place.wait(in_flight).await
             {
                 return (0, Answer::Before(None));
             }
-            let (rows, until) = run.ordered_topics[topic].ahead(key, row, Self::AHEAD);
+            let (rows, until) = ordered.topics[topic].ahead(key, row, Self::AHEAD);
             let (text, _urgent) = (
                 row.key.clone().unwrap_or_default(),
-                run.in_flight.urge_settles(),
+                in_flight.urge_settles(),
             );
-            (rows, run.gate.ask(topic, text, position, until).await)
+            (rows, ordered.gate.ask(topic, text, position, until).await)
         };
         let (rows, answer) = tokio::select! {
             biased;
@@ -207,7 +209,7 @@ impl Cleared {
             Answer::Block(delay) => delay,
             Answer::Paused => {
                 let text = row.key.clone().unwrap_or_default();
-                run.ordered_topics[topic].add_behind_pause(key, text, row.due_at);
+                ordered.topics[topic].add_behind_pause(key, text, row.due_at);
                 LONGEST_BLOCK
             }
         };
@@ -218,19 +220,28 @@ impl Cleared {
 }
 
 /// Answers the gate's questions until `done` is cancelled. It sends no statement unless a topic is in a group.
-pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
+pub(in crate::relay) async fn run(
+    run: &RunContext,
+    gate: &Gate,
+    slots: &Slots,
+    done: &CancellationToken,
+) {
     let mut checker = Checker {
-        run: &run,
+        run,
+        gate,
+        slots,
         connection: run.connection(run.setup.config.store_timeout),
         queues: HashMap::new(),
         stuck: HashMap::new(),
     };
-    until_stopped(&done, checker.serve()).await;
+    until_stopped(done, checker.serve()).await;
     checker.connection.close().await;
 }
 
 struct Checker<'r> {
-    run: &'r Run,
+    run: &'r RunContext,
+    gate: &'r Gate,
+    slots: &'r Slots,
     connection: Connection,
     /// For each topic, the queues of the group's other topics, and when they were read.
     queues: HashMap<usize, (Vec<Queue<String>>, Instant)>,
@@ -240,7 +251,7 @@ struct Checker<'r> {
 
 impl Checker<'_> {
     async fn serve(&mut self) {
-        let (gate, mut open) = (&self.run.gate, Vec::<Question>::new());
+        let (gate, mut open) = (self.gate, Vec::<Question>::new());
         loop {
             match open.iter().map(|question| question.check_at).min() {
                 Some(at) => drop(tokio::time::timeout_at(at, gate.has_questions.notified()).await),
@@ -256,7 +267,7 @@ impl Checker<'_> {
                 .collect();
             // The table has no news while this relay still has the earlier message in flight.
             if due.iter().any(|question| question.waits_for.is_some()) {
-                let in_flight = self.run.gate.places.advancing();
+                let in_flight = self.gate.places.advancing();
                 open.extend(due.extract_if(.., |question| question.keeps_waiting(&in_flight, now)));
             }
             while let Some(topic) = due.first().map(|question| question.topic) {
@@ -278,7 +289,7 @@ impl Checker<'_> {
     /// Answers these questions of one topic, and returns those that have to wait.
     async fn check(&mut self, topic: usize, questions: Vec<Question>) -> Vec<Question> {
         // Read first, because a message that is settled during the query is still in its result.
-        let in_flight = self.run.gate.places.advancing();
+        let in_flight = self.gate.places.advancing();
         let found = self.earlier(topic, &questions).await;
         let health = &self.run.setup.health_state;
         health.note(Operation::CheckingGroups, found.as_ref().map(drop));
@@ -317,7 +328,7 @@ impl Checker<'_> {
         if self
             .queues
             .get(&topic)
-            .is_none_or(|(_, at)| at.elapsed() >= FRESH)
+            .is_none_or(|(_, at)| at.elapsed() >= GROUP_LIST_AGE)
         {
             let queue = self.run.setup.ordered[topic].queue;
             let queues = with_session!(
@@ -355,7 +366,7 @@ impl Checker<'_> {
         let is_stalled = !in_flight.contains(&id);
         question.stalled_on = is_stalled.then(|| earlier.queue.topic.clone());
         // A drain would end without a blocked key's messages, so it waits as long as its handlers are working.
-        let is_working = self.run.mode == Mode::Drain && !self.run.slots.are_idle();
+        let is_working = self.run.mode == Mode::Drain && !self.slots.are_idle();
         let since = match question.waits_for {
             Some((known, since)) if known == id && is_stalled && !is_working => since,
             _ => now,

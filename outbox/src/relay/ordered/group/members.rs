@@ -7,10 +7,10 @@ use tokio::time::Instant;
 use crate::relay::{
     Mode,
     ordered::{
-        Lane, LaneHolder,
+        LaneHolder,
         fan_out::Readers,
         room::Load,
-        topic::{ClaimedBy, Merging},
+        topic::{ClaimedBy, Lane, Merging},
     },
     scheduler::{
         capacity::{LaneDemand, MIN_SHARE, Room},
@@ -75,7 +75,7 @@ impl<'r> LaneHolder<'r> {
             && holding.due.is_empty()
             && !holding.is_paused
             && !holding.needs_listing
-            && !self.run.ordered_topics[topic].lanes.is_any_stopped()
+            && !self.ordered.topics[topic].lanes.is_any_stopped()
     }
 
     /// Whether the topic probably has rows that need no probe.
@@ -110,7 +110,7 @@ impl<'r> LaneHolder<'r> {
             let (holding, served) = (&self.topics[topic], self.served(topic));
             self.is_ready(topic)
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
-                && run.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
+                && self.admission.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
                 // One handler's limits must not slow the others down.
                 && (has_one_handler || served.allowance() >= MIN_SHARE)
         });
@@ -126,11 +126,13 @@ impl<'r> LaneHolder<'r> {
             // Each lane needs its own statements, so a probe costs less than a claim from lanes that may be empty.
             return;
         }
-        for (topic, state) in self.run.ordered_topics.iter().enumerate() {
+        for (topic, state) in self.ordered.topics.iter().enumerate() {
             if self.topics[topic].claimed_by == ClaimedBy::OwnTurn
                 && self.may_skip_probe(topic)
                 && self.expects_rows(topic)
-                && !state.due(&self.run.in_flight, Instant::now()).has_any()
+                && !state
+                    .due(&self.admission.in_flight, Instant::now())
+                    .has_any()
             {
                 let holding = &mut self.topics[topic];
                 holding.claimed_by = ClaimedBy::Single;
@@ -148,12 +150,12 @@ impl<'r> LaneHolder<'r> {
                 .full_since
                 .map(|since| since.map(|it| it.elapsed()).unwrap_or_default());
             let is_stuck = !self.has_one_handler(group)
-                && self.run.slots.free() > 0
+                && self.admission.slots.free() > 0
                 && full_for.iter().any(|it| *it >= LONGEST_FULL);
             for topic in self.mergeable(group) {
                 let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
                     *full_for >= LONGEST_AWAITED
-                        && self.run.gate.awaits(self.served(topic).topic, lane)
+                        && self.ordered.gate.awaits(self.served(topic).topic, lane)
                 });
                 let holding = &mut self.topics[topic];
                 if holding.merging == Merging::Possible && !is_stuck && !is_awaited {
@@ -172,12 +174,12 @@ impl<'r> LaneHolder<'r> {
         lanes: &[usize],
     ) -> (Room, Reservation) {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
-        let (run, is_idle) = (self.run, self.run.in_flight.is_empty());
+        let (run, is_idle) = (self.run, self.admission.in_flight.is_empty());
         let served: Vec<_> = topics.iter().map(|topic| self.served(*topic)).collect();
         let of_handlers = served.iter().map(|it| it.allowance()).min();
         let of_slots = topics
             .iter()
-            .map(|it| run.startable(run.setup.ordered[*it].first))
+            .map(|it| self.admission.startable(run.setup.ordered[*it].first))
             .max();
         let group = &mut self.groups[group];
         let load = Load {
@@ -185,17 +187,21 @@ impl<'r> LaneHolder<'r> {
             budget: &group.load.budget,
         };
         let demand = LaneDemand {
-            lanes: load.prefetches(run, &mut group.prefetch, lanes),
+            lanes: load.prefetches(self.admission, &mut group.prefetch, lanes),
             in_flight: load.lanes.total(),
             allowance: of_handlers.min(of_slots).unwrap_or_default(),
             may_wait: !is_idle && !self.has_cooled_down,
             updates_rows: false,
         };
-        let mut room = run.in_flight.capacity().for_lanes(&demand);
-        if run.gate.is_stalled() {
+        let mut room = self.admission.in_flight.capacity().for_lanes(&demand);
+        if self.ordered.gate.is_stalled() {
             load.add_spare(lanes, &mut room);
         }
-        let is_awaited = |lane| served.iter().any(|it| run.gate.awaits(it.topic, lane));
+        let is_awaited = |lane| {
+            served
+                .iter()
+                .any(|it| self.ordered.gate.awaits(it.topic, lane))
+        };
         let reserved = load.fit_budget(lanes, load.budget.has_room(), &is_awaited, &mut room);
         for (&lane, &limit) in lanes.iter().zip(&room.per_lane) {
             let since = &mut group.full_since[lane];
@@ -205,7 +211,7 @@ impl<'r> LaneHolder<'r> {
             (self.waits, self.is_held_back) = (self.waits || !is_idle, true);
             served
                 .iter()
-                .for_each(|it| run.slots.wait_for_turn(&it.limiter));
+                .for_each(|it| self.admission.slots.wait_for_turn(&it.limiter));
         }
         group.backlogs.take_turns(lanes, &demand.lanes, &mut room);
         (room, reserved)

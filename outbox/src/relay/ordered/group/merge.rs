@@ -5,7 +5,7 @@ use std::{array, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{claim::Outcome, places::Proof};
+use super::claim::Outcome;
 use crate::{
     Error,
     relay::{
@@ -13,11 +13,14 @@ use crate::{
         ordered::{
             LaneHolder,
             fetch::number_of,
-            lanes::Stop,
             start::Leasing,
             topic::{ClaimedBy, Merging},
         },
-        scheduler::{Claimant, Request, capacity::Room},
+        scheduler::{
+            capacity::Room,
+            isolation::{Claimant, Request},
+        },
+        state::{lanes::Stop, places::Proof},
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, GroupClaim, GroupMember, GroupRows},
@@ -39,12 +42,9 @@ impl LaneHolder<'_> {
         wanted: [bool; LANES],
     ) -> Result<Outcome, Error> {
         let topics = &self.mergeable(group);
-        let (run, lanes) = (
-            self.run,
-            (0..LANES)
-                .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
-                .collect::<Vec<_>>(),
-        );
+        let lanes: Vec<_> = (0..LANES)
+            .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
+            .collect();
         // A topic that has dropped out since the round began needs a turn of its own.
         let has_dropped_out = |topic: &usize| {
             self.topics[*topic].claimed_by == ClaimedBy::Merge && !topics.contains(topic)
@@ -65,13 +65,13 @@ impl LaneHolder<'_> {
         let (room, _reserved) = self.group_room(group, topics, &lanes);
         let has_room = room.per_lane.iter().any(|limit| *limit > 0);
         let Some(_permit) = has_room
-            .then(|| run.permit(Claimant::Ordered, Request::Due))
+            .then(|| self.admission.permits.ask(Claimant::Ordered, Request::Due))
             .flatten()
         else {
             return Ok(nothing);
         };
         // Read this before the lanes and their rows, so that any later failure voids the proofs.
-        let since = run.gate.places.now();
+        let since = self.ordered.gate.places.now();
         let (claim, sent) = (self.describe(group, topics, &lanes, &room), Instant::now());
         let found = match with_session!(self.connection, "claiming messages", |session| session
             .claim_group(&claim))
@@ -113,7 +113,7 @@ impl LaneHolder<'_> {
             self.cooldown.left_behind();
         }
         let leasing = Leasing {
-            run,
+            ordered: self.ordered,
             filling: room.filling,
             claimed_at: sent,
             group: Some(&self.groups[group].load),
@@ -154,7 +154,7 @@ impl LaneHolder<'_> {
                 in_flight: Default::default(),
             });
         }
-        run.in_flight.each_ordered(|id, row| {
+        self.admission.in_flight.each_ordered(|id, row| {
             if let Some(n) = row.place.as_ref().and_then(|place| positions[place.topic]) {
                 members[n].in_flight[row.key.lane()].push(id);
             }
@@ -197,7 +197,7 @@ impl LaneHolder<'_> {
         }
         if fault != Fault::Locked {
             // The claim may have committed, and returned a row that can't be read.
-            for state in topics.iter().map(|topic| &self.run.ordered_topics[*topic]) {
+            for state in topics.iter().map(|topic| &self.ordered.topics[*topic]) {
                 lanes
                     .iter()
                     .for_each(|lane| state.lanes.stop(*lane, Stop::Lost));
@@ -268,7 +268,7 @@ impl LaneHolder<'_> {
                     .iter()
                     .all(|n| claim.members[*n].watermarks[lane].is_some())
         });
-        let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
+        let states = topics.iter().map(|topic| &self.ordered.topics[*topic]);
         let with_blocked_keys: Vec<_> = states.filter(|it| it.has_blocked_keys()).collect();
         let mut of_topics: Vec<_> = topics.iter().map(|_| Vec::new()).collect();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {

@@ -6,21 +6,20 @@ mod claim;
 pub(in crate::relay) mod gate;
 mod members;
 mod merge;
-pub(in crate::relay) mod places;
 mod predecessors;
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{
-    Topic,
-    lanes::{GroupLoad, LaneStates},
-};
+use super::{deliver::OrderedDeliveries, topic::Topic};
 use crate::{
     relay::{
-        Run,
         scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
+        state::{
+            admission::Admission,
+            lanes::{GroupLoad, LaneStates},
+        },
     },
     row::lane::LANES,
 };
@@ -47,7 +46,12 @@ pub(super) struct Group {
 
 impl Group {
     /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
-    pub(super) fn all(run: &Run, holdings: &mut [Topic]) -> Vec<Self> {
+    pub(super) fn all(
+        deliveries: &OrderedDeliveries,
+        admission: &Admission,
+        holdings: &mut [Topic],
+    ) -> Vec<Self> {
+        let run = &deliveries.deliveries.run;
         let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
         let mut topics: Vec<_> = (0..ordered.len()).collect();
         topics.sort_by_key(|topic| ordered[*topic].queue);
@@ -60,7 +64,7 @@ impl Group {
             let index = known.unwrap_or(groups.len());
             holdings[topic].group = index;
             if name.is_some() {
-                run.ordered_topics[topic].group.get_or_init(|| index);
+                deliveries.topics[topic].group.get_or_init(|| index);
             }
             if known.is_none() {
                 groups.push(Self {
@@ -71,7 +75,7 @@ impl Group {
                     expects_few_from: Instant::now(),
                     load: Arc::new(GroupLoad {
                         lanes: LaneStates::default(),
-                        budget: run.budgets[ordered[topic].first].sibling(),
+                        budget: admission.budgets[ordered[topic].first].sibling(),
                     }),
                     prefetch: [LanePrefetch::new(Instant::now(), LANES); LANES],
                     full_since: [None; LANES],

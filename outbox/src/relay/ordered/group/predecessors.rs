@@ -39,8 +39,8 @@ impl LaneHolder<'_> {
                 .iter()
                 .map(|it| Pending {
                     queue: run.setup.ordered[*it].queue,
-                    keys: run.ordered_topics[*it].pending_keys(),
-                    behind_pauses: run.ordered_topics[*it].behind_pauses(),
+                    keys: self.ordered.topics[*it].pending_keys(),
+                    behind_pauses: self.ordered.topics[*it].behind_pauses(),
                 })
                 .collect();
             let (mut found, mut failure) = (Vec::new().into_iter(), None);
@@ -55,7 +55,7 @@ impl LaneHolder<'_> {
                 }
             }
             for topic in members {
-                run.ordered_topics[*topic]
+                self.ordered.topics[*topic]
                     .set_behind_predecessors(found.next().unwrap_or_default());
             }
             self.groups[group].next_search_at =

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{Connection, SharedSessions};
+use super::Setup;
 use crate::{
     Error,
-    relay::{Run, Setup, deliver::settle},
+    relay::connection::{Connection, SharedSessions, with_short_lock_wait},
     store::Limits,
 };
 
 /// A relay has fewer tasks than this, so a higher limit has no effect.
 const MOST_SPARES: usize = 16;
-
-/// A claim of this many rows is a sign of a backlog.
-const LARGE_CLAIM: usize = 100;
 
 impl Setup {
     /// A connection with a session of its own.
@@ -45,7 +42,7 @@ impl Setup {
         if let Some(one) = &self.one_of_many {
             return Some(Arc::clone(&one.session));
         }
-        let limits = settle::limits(self.config.store_timeout);
+        let limits = with_short_lock_wait(self.config.store_timeout);
         let spares = self
             .config
             .max_connections
@@ -53,28 +50,5 @@ impl Setup {
         self.store
             .has_scarce_connections()
             .then(|| SharedSessions::with_spares(limits, spares.min(MOST_SPARES)))
-    }
-}
-
-impl Run {
-    /// A connection for one of the run's tasks.
-    pub(in crate::relay) fn connection(&self, limits: impl Into<Limits>) -> Connection {
-        self.setup.connection(limits).sharing(self.sessions.clone())
-    }
-
-    /// Records that a claim returned this many rows. After a large claim, the next one should overlap with the settle.
-    pub(in crate::relay) fn note_claim_size(&self, rows: usize) {
-        if rows >= LARGE_CLAIM
-            && let Some(sessions) = &self.sessions
-        {
-            sessions.expect_backlog();
-        }
-    }
-
-    pub(in crate::relay) async fn close_connections(&self) {
-        self.delivery_connection.lock().await.close().await;
-        if let Some(sessions) = &self.sessions {
-            sessions.close().await;
-        }
     }
 }

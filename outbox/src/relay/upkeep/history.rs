@@ -13,8 +13,8 @@ use tokio::{task::JoinSet, time::Instant};
 use crate::{
     Error,
     relay::{
-        Run,
         connection::{Connection, with_session},
+        state::context::RunContext,
         support::locked,
     },
     store::{
@@ -39,7 +39,7 @@ pub(in crate::relay) struct History {
 impl History {
     pub(in crate::relay) async fn report(
         &mut self,
-        run: &Run,
+        run: &RunContext,
         connection: &mut Connection,
         figures: &FiguresByQueue,
     ) {
@@ -52,7 +52,7 @@ impl History {
 
     async fn try_report(
         &mut self,
-        run: &Run,
+        run: &RunContext,
         connection: &mut Connection,
         figures: &FiguresByQueue,
     ) -> Result<(), Error> {
@@ -90,7 +90,7 @@ impl History {
     }
 
     /// Deletes old rows and counts the backlog. That can take seconds, so it runs in the background.
-    fn maintain(&mut self, run: &Run, now: DbTime) {
+    fn maintain(&mut self, run: &RunContext, now: DbTime) {
         if let Some(ended) = self.counting.try_join_next() {
             self.rests_until = self.rests_until.max(ended.ok());
         }

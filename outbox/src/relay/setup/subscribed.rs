@@ -6,17 +6,19 @@ use std::{
         OnceLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use tokio::sync::watch;
 
-use super::renames::{Deploy, Named};
+use super::{
+    renames::{Deploy, Named},
+    served::Served,
+};
 use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
-        ordered::group::gate::FRESH,
-        setup::served::Served,
         support::label,
     },
     router::{AnyEntry, forwards::kept},
@@ -26,6 +28,9 @@ use crate::{
     },
     store::{LiveRelay, Recorded, ServedTopic, Subscription, Table},
 };
+
+/// How long a relay uses the list of an order group's queues before it reads the list again.
+pub(crate) const GROUP_LIST_AGE: Duration = Duration::from_secs(1);
 
 /// The subscriptions of a relay's handlers.
 #[derive(Debug, Default)]
@@ -182,7 +187,7 @@ impl Subscribed {
         self.subscribe(connection).await?;
         if self.has_new_variant(connection).await {
             // Running relays must read the group again before this process publishes the variant, or later events could overtake it.
-            tokio::time::sleep(FRESH).await;
+            tokio::time::sleep(GROUP_LIST_AGE).await;
         }
         Ok(())
     }

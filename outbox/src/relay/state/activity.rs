@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// A task that looks for work in the table.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::relay) enum Task {
+pub(crate) enum Task {
     Claiming,
     HoldingLanes,
     FanningOut,
@@ -13,7 +13,7 @@ pub(in crate::relay) enum Task {
 
 /// The activity of a run's tasks. All tasks start out busy.
 #[derive(Debug, Default)]
-pub(in crate::relay) struct Activity {
+pub(crate) struct Activity {
     idle: [AtomicBool; 4],
     /// The tasks that have finished at least one step, successfully or not.
     looked: [AtomicBool; 4],
@@ -22,32 +22,32 @@ pub(in crate::relay) struct Activity {
 
 impl Activity {
     /// Records that the task found no work and is waiting for new messages.
-    pub(in crate::relay) fn idle(&self, task: Task) {
+    pub(crate) fn idle(&self, task: Task) {
         self.idle[task as usize].store(true, Relaxed);
         self.looked[task as usize].store(true, Relaxed);
     }
 
     /// Records that the task finished a step and is continuing, or is waiting for a handler's limits or for the database.
-    pub(in crate::relay) fn busy(&self, task: Task) {
+    pub(crate) fn busy(&self, task: Task) {
         self.idle[task as usize].store(false, Relaxed);
         self.looked[task as usize].store(true, Relaxed);
     }
 
-    pub(in crate::relay) fn claimed(&self, task: Task) {
+    pub(crate) fn claimed(&self, task: Task) {
         self.busy(task);
         self.has_claimed.store(true, Relaxed);
     }
 
-    pub(in crate::relay) fn has_claimed(&self) -> bool {
+    pub(crate) fn has_claimed(&self) -> bool {
         self.has_claimed.load(Relaxed)
     }
 
-    pub(in crate::relay) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.idle.iter().all(|idle| idle.load(Relaxed))
     }
 
     /// Whether every task has finished at least one step, which can take long on a slow database.
-    pub(in crate::relay) fn has_looked(&self) -> bool {
+    pub(crate) fn has_looked(&self) -> bool {
         self.looked.iter().all(|looked| looked.load(Relaxed))
     }
 }

@@ -9,14 +9,14 @@ use futures_util::FutureExt as _;
 use tokio::{sync::Notify, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+use super::{heartbeat::Heartbeat, stranded};
 use crate::{
     Error,
     relay::{
-        Run,
         connection::{Connection, until_stopped, with_session},
+        state::{context::RunContext, in_flight::InFlight, peers::Peers, tally::Tallies},
         status::health::Operation,
         support::unwrapped,
-        upkeep::{heartbeat::Heartbeat, stranded},
     },
     store::Fault,
 };
@@ -25,7 +25,13 @@ use crate::{
 const RENEW_BATCH: usize = 500;
 
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
-pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
+pub(crate) async fn run(
+    run: &Arc<RunContext>,
+    in_flight: &InFlight,
+    peers: &Peers,
+    tallies: &Tallies,
+    done: &CancellationToken,
+) {
     let lease = run.setup.config.lease;
     // Leaves time for a second try before the deadline.
     let timeout = run.setup.config.store_timeout.min(lease / 4);
@@ -33,14 +39,13 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
         Some(_) => run.connection(timeout),
         None => run.setup.connection(timeout),
     };
-    let mut heartbeat = Heartbeat::of(&run);
+    let mut heartbeat = Heartbeat::new(run, peers, tallies);
     // Checked every eighth of a lease, so a lease is renewed with at least three eighths left.
     let mut tick = tokio::time::interval(lease / 8);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let health = &run.setup.health_state;
     let (has_registered, mut checks) = (Arc::new(Notify::new()), JoinSet::new());
-    checks
-        .spawn(stranded::run(Arc::clone(&run), Arc::clone(&has_registered), done.clone()).boxed());
+    checks.spawn(stranded::run(Arc::clone(run), Arc::clone(&has_registered), done.clone()).boxed());
     let upkeep = async {
         // While heartbeats fail, further ones would only delay the renewals.
         let mut is_registered = false;
@@ -52,34 +57,32 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
                 biased;
                 _ = tick.tick() => false,
                 () = heartbeat.due() => false,
-                () = run.peers.report_due.notified(), if is_registered => true,
+                () = peers.report_due.notified(), if is_registered => true,
             };
             health.note(
                 Operation::Renewing,
-                renew(&run, &mut connection, lease).await,
+                renew(in_flight, &mut connection, lease).await,
             );
             drop(std::mem::replace(&mut check, expect_check()));
             if heartbeat.is_due() {
-                let sent = heartbeat.send(&run, &mut connection).await;
+                let sent = heartbeat.send(&mut connection).await;
                 is_registered = sent.is_ok();
                 if is_registered {
                     has_registered.notify_one();
                 }
                 health.note(Operation::Registering, sent);
             } else if has_news {
-                is_registered = Box::pin(heartbeat.register(&run, &mut connection))
-                    .await
-                    .is_ok();
+                is_registered = Box::pin(heartbeat.register(&mut connection)).await.is_ok();
             }
             if done.is_cancelled() {
                 // `end` reports the traffic, after the relay has left the register.
                 return;
             }
-            Box::pin(heartbeat.report_traffic(&run, &mut connection)).await;
+            Box::pin(heartbeat.report_traffic(&mut connection)).await;
         }
     };
-    until_stopped(&done, upkeep).await;
-    Box::pin(heartbeat.end(&run, &mut connection)).await;
+    until_stopped(done, upkeep).await;
+    Box::pin(heartbeat.end(&mut connection)).await;
     connection.close().await;
     if let Some(ended) = checks.join_next().await {
         unwrapped(ended).await;
@@ -87,10 +90,14 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
 }
 
 /// Renews the leases that have less than half of their time left.
-async fn renew(run: &Run, connection: &mut Connection, life: Duration) -> Result<(), Error> {
-    let leases = run.in_flight.ending_before(Instant::now() + life / 2);
+async fn renew(
+    in_flight: &InFlight,
+    connection: &mut Connection,
+    life: Duration,
+) -> Result<(), Error> {
+    let leases = in_flight.ending_before(Instant::now() + life / 2);
     if leases.is_empty() {
-        run.renews_late.store(false, Ordering::Relaxed);
+        in_flight.renews_late.store(false, Ordering::Relaxed);
     }
     let mut batches: Vec<_> = leases.chunks(RENEW_BATCH).collect();
     let mut result = Ok(());
@@ -119,17 +126,18 @@ async fn renew(run: &Run, connection: &mut Connection, life: Duration) -> Result
                 continue;
             }
         };
-        run.renews_late
+        in_flight
+            .renews_late
             .store(!renewed.kept.is_empty(), Ordering::Relaxed);
         for (row, lease) in batch.iter().zip(&ids) {
             if renewed.kept.contains(lease) {
-                run.in_flight.keep(*row, life);
+                in_flight.keep(*row, life);
             } else if renewed.moved.contains(lease) {
-                run.in_flight.extend(*row, deadline);
+                in_flight.extend(*row, deadline);
             } else if renewed.locked.contains(lease) {
-                run.in_flight.extend_settling(*row, deadline);
+                in_flight.extend_settling(*row, deadline);
             } else {
-                run.in_flight.taken(*row, deadline);
+                in_flight.taken(*row, deadline);
             }
         }
     }

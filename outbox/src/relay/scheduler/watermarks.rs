@@ -28,7 +28,7 @@ const LEFT_TO_OTHERS: Duration = Duration::from_secs(20);
 
 /// One watermark per route.
 #[derive(Debug)]
-pub(in crate::relay) struct Watermarks {
+pub(crate) struct Watermarks {
     of: Vec<Watermark>,
     /// The length of this relay's leases. A lease that another relay starts later is unlikely to end any sooner than this.
     lease: Duration,
@@ -44,7 +44,7 @@ pub(in crate::relay) struct Watermarks {
 }
 
 impl Watermarks {
-    pub(in crate::relay) fn new(routes: usize, lease: Duration) -> Self {
+    pub(crate) fn new(routes: usize, lease: Duration) -> Self {
         Self {
             of: vec![Watermark::default(); routes],
             lease,
@@ -56,33 +56,33 @@ impl Watermarks {
         }
     }
 
-    pub(in crate::relay) fn all(&self) -> &[Watermark] {
+    pub(crate) fn all(&self) -> &[Watermark] {
         &self.of
     }
 
-    pub(in crate::relay) fn of(&self, route: usize) -> Watermark {
+    pub(crate) fn of(&self, route: usize) -> Watermark {
         self.of[route]
     }
 
     /// Makes the next scan of every route a full scan.
-    pub(in crate::relay) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.of.fill(Watermark::default());
         self.reset_requested = false;
     }
 
-    pub(super) fn are_reset(&self) -> bool {
+    pub(crate) fn are_reset(&self) -> bool {
         self.of.iter().all(|mark| *mark == Watermark::default())
     }
 
     /// Marks the route as crowded: several other relays are working through its backlog. If dozens of relays each ran a full scan
     /// every second, the database would do little else. `chance`, from 0 to 1, spreads their full scans over time.
-    pub(super) fn leave_to_others(&mut self, route: usize, chance: f64) {
+    pub(crate) fn leave_to_others(&mut self, route: usize, chance: f64) {
         let until = Instant::now() + LEFT_TO_OTHERS.mul_f64(chance);
         self.crowded.entry(route).or_insert(until);
     }
 
     /// Makes the next scan a full scan, except for crowded routes.
-    pub(super) fn rewind(&mut self) {
+    pub(crate) fn rewind(&mut self) {
         self.crowded.retain(|_, until| *until > Instant::now());
         for (route, mark) in self.of.iter_mut().enumerate() {
             if !self.crowded.contains_key(&route) {
@@ -94,7 +94,7 @@ impl Watermarks {
     }
 
     /// Requests a rewind. The rewind is deferred if full scans have recently used up their part of the time.
-    pub(in crate::relay) fn request_reset(&mut self) {
+    pub(crate) fn request_reset(&mut self) {
         self.reset_requested = true;
         if self.full_scan_in(Duration::ZERO).is_zero() {
             self.rewind();
@@ -102,12 +102,12 @@ impl Watermarks {
     }
 
     /// Requests a rewind within about a second.
-    pub(super) fn request_reset_soon(&mut self) {
+    pub(crate) fn request_reset_soon(&mut self) {
         self.reset_requested = true;
     }
 
     /// The time until the next full scan, given that one is needed every `interval`.
-    pub(in crate::relay) fn full_scan_in(&self, interval: Duration) -> Duration {
+    pub(crate) fn full_scan_in(&self, interval: Duration) -> Duration {
         let interval = match self.reset_requested {
             true => interval.min(MARGIN),
             false => interval,
@@ -117,7 +117,7 @@ impl Watermarks {
     }
 
     /// Updates the watermarks from the result of a probe. `cutoff` is true if the probe searched only up to a drain's cutoff.
-    pub(in crate::relay) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
+    pub(crate) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
         if std::mem::take(&mut self.is_rewound) || self.are_reset() {
             (self.full_scan_at, self.full_scan_took) = (Instant::now(), took);
         }
@@ -151,7 +151,7 @@ impl Watermarks {
 
     /// Advances the watermark past the rows of a claim, which are sorted by due time. If there are `more` rows, the next claim
     /// continues where this one ended.
-    pub(in crate::relay) fn claimed(&mut self, route: usize, rows: &[Claimed], more: bool) {
+    pub(crate) fn claimed(&mut self, route: usize, rows: &[Claimed], more: bool) {
         if let Some(last) = rows.last() {
             self.of[route].due = Some(match more {
                 true => last.due_at,

@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeSet, env, fs, sync::LazyLock};
 
+use super::Setup;
 use crate::{
-    relay::{Setup, status::health::Operation, support::label},
+    relay::{status::health::Operation, support::label},
     router::{Callee, Work},
     store::{Endpoint, EndpointRole},
 };
 
 /// The name of the machine or container.
-pub(super) static HOST: LazyLock<Option<String>> = LazyLock::new(|| {
+pub(crate) static HOST: LazyLock<Option<String>> = LazyLock::new(|| {
     let name = env::var("HOSTNAME").or_else(|_| env::var("COMPUTERNAME"));
     let name = name.or_else(|_| fs::read_to_string("/proc/sys/kernel/hostname"));
     Some(label(&name.ok()?)).filter(|name| !name.is_empty())
@@ -25,11 +26,11 @@ static DEFAULT_BUILD: LazyLock<String> = LazyLock::new(|| {
 });
 
 impl Setup {
-    pub(super) fn build(&self) -> &str {
+    pub(crate) fn build(&self) -> &str {
         self.config.build_id.as_deref().unwrap_or(&DEFAULT_BUILD)
     }
 
-    pub(in crate::relay) fn endpoints(&self) -> Vec<Endpoint> {
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         let mut endpoints = BTreeSet::new();
         for served in &self.served {
             // A router names a forward `Message => Sink`.

@@ -15,11 +15,8 @@ use foldhash::fast::RandomState;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use crate::{
-    relay::{deliver::in_flight::InFlight, support::locked},
-    row::lane::LaneKey,
-    store::Position,
-};
+use super::in_flight::InFlight;
+use crate::{relay::support::locked, row::lane::LaneKey, store::Position};
 
 /// Failures are remembered for classes of keys, because a key's entry ends with its last row.
 const CLASSES: u64 = 1_021;
@@ -53,9 +50,9 @@ struct Entry {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Proof {
     /// The value of [`Places::now`] before the claim was prepared.
-    pub(super) since: u64,
+    pub(crate) since: u64,
     /// Another relay may be serving other topics of the group.
-    pub(super) is_split: bool,
+    pub(crate) is_split: bool,
 }
 
 /// One row's place. Its successors continue when it is dropped.
@@ -63,19 +60,19 @@ pub(crate) struct Proof {
 pub(crate) struct Place {
     places: Arc<Places>,
     key: (usize, LaneKey),
-    pub(super) topic: usize,
+    pub(crate) topic: usize,
     claimed_at: u64,
     proof: Option<Proof>,
     has_failed: AtomicBool,
 }
 
 impl Places {
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         locked(&self.0).clock
     }
 
     /// Adds a row. The rows of one claim must be added in due order.
-    pub(in crate::relay::ordered) fn add(
+    pub(crate) fn add(
         self: &Arc<Self>,
         key: (usize, LaneKey),
         topic: usize,
@@ -106,7 +103,7 @@ impl Places {
     }
 
     /// The ids of the rows that are certain to leave without help from a later message.
-    pub(super) fn advancing(&self) -> HashSet<Uuid> {
+    pub(crate) fn advancing(&self) -> HashSet<Uuid> {
         let state = locked(&self.0);
         let rows = state.keys.values().flatten();
         rows.filter(|it| !it.is_late)
@@ -127,7 +124,7 @@ impl Place {
     }
 
     /// Waits until the key's earlier messages in other topics are settled. Returns false if only the table can tell.
-    pub(super) async fn wait(&self, in_flight: &InFlight) -> bool {
+    pub(crate) async fn wait(&self, in_flight: &InFlight) -> bool {
         loop {
             let has_left = {
                 let State {

@@ -21,7 +21,7 @@ const MOST: usize = 64;
 
 /// The writes of this process whose messages the relay has not claimed yet, oldest first.
 #[derive(Debug)]
-pub(super) struct Awaited {
+pub(crate) struct Awaited {
     writes: VecDeque<Write>,
     /// The least time between two polls, however many messages are published.
     spacing: Duration,
@@ -29,7 +29,7 @@ pub(super) struct Awaited {
     /// When the process last wrote something other than a due message.
     unannounced_at: Option<Instant>,
     /// When the relay last found a message that it did not await.
-    pub(super) surprised_at: Instant,
+    pub(crate) surprised_at: Instant,
 }
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ struct Write {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Poll {
+pub(crate) enum Poll {
     /// The first poll for these writes. Most transactions have committed by then, so the relay claims without a probe.
     Claim(Vec<Announcement>),
     /// A probe costs less than an empty claim.
@@ -48,7 +48,7 @@ pub(super) enum Poll {
 }
 
 impl Awaited {
-    pub(super) fn new(spacing: Option<Duration>, now: Instant) -> Self {
+    pub(crate) fn new(spacing: Option<Duration>, now: Instant) -> Self {
         Self {
             writes: VecDeque::new(),
             spacing: spacing.unwrap_or(FIRST_POLL),
@@ -58,7 +58,7 @@ impl Awaited {
         }
     }
 
-    pub(super) fn add(&mut self, written: Written, now: Instant) {
+    pub(crate) fn add(&mut self, written: Written, now: Instant) {
         if self.writes.len() == MOST
             && let Some(forgotten) = self.writes.pop_front()
             && !forgotten.is_polled
@@ -77,13 +77,13 @@ impl Awaited {
     }
 
     /// Whether a probe may be the first to meet a delayed message of this process, which a due message would hide.
-    pub(super) fn may_have_delayed(&self, now: Instant) -> bool {
+    pub(crate) fn may_have_delayed(&self, now: Instant) -> bool {
         let all_polls = Duration::from_millis(SCHEDULE[SCHEDULE.len() - 1]);
         self.unannounced_at
             .is_some_and(|at| now < at + 2 * all_polls)
     }
 
-    pub(super) fn claimed(&mut self, message: Uuid, now: Instant) {
+    pub(crate) fn claimed(&mut self, message: Uuid, now: Instant) {
         let is_awaited = |it: &Write| it.written.message == Some(message);
         match self.writes.iter().position(is_awaited) {
             Some(position) => drop(self.writes.remove(position)),
@@ -92,13 +92,13 @@ impl Awaited {
     }
 
     /// A fan-out does not say which messages it has copied. If the relay awaits none, they came from another process.
-    pub(super) fn fanned_out(&mut self, now: Instant) {
+    pub(crate) fn fanned_out(&mut self, now: Instant) {
         if self.writes.is_empty() {
             self.surprised_at = now;
         }
     }
 
-    pub(super) fn next_poll(&self) -> Option<Instant> {
+    pub(crate) fn next_poll(&self) -> Option<Instant> {
         let first = self.writes.iter().find(|it| !it.is_polled);
         let first = first.map(|it| it.at + FIRST_POLL);
         let next = first.into_iter().chain(self.next_probe()).min()?;
@@ -115,7 +115,7 @@ impl Awaited {
     }
 
     /// Returns the poll that is due, if there is one.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Poll> {
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<Poll> {
         self.next_poll().filter(|at| *at <= now)?;
         let mut probes = self.next_probe().is_some_and(|at| at <= now);
         let mut announcements = Vec::new();

@@ -8,24 +8,24 @@ use crate::relay::support::locked;
 
 /// Wakes a task. `T` identifies a place for which rows can be announced.
 #[derive(Debug, Default)]
-pub(in crate::relay) struct Signal<T> {
+pub(crate) struct Signal<T> {
     notify: Notify,
     reasons: Mutex<Reasons<T>>,
 }
 
 /// Why a task was woken.
 #[derive(Debug, Default)]
-pub(in crate::relay) struct Reasons<T> {
+pub(crate) struct Reasons<T> {
     /// The places for which publishers have announced due rows.
-    pub(in crate::relay) announced: BTreeSet<T>,
+    pub(crate) announced: BTreeSet<T>,
     /// There may be rows anywhere, so the task has to probe.
-    pub(in crate::relay) look: bool,
+    pub(crate) look: bool,
     /// A publisher sent a notification, with or without an announcement.
-    pub(in crate::relay) is_notified: bool,
+    pub(crate) is_notified: bool,
 }
 
 impl<T: Ord + Default> Signal<T> {
-    pub(super) fn announce(&self, places: impl IntoIterator<Item = T>) {
+    pub(crate) fn announce(&self, places: impl IntoIterator<Item = T>) {
         let mut places = places.into_iter().peekable();
         if places.peek().is_some() {
             self.add(|reasons| {
@@ -36,11 +36,11 @@ impl<T: Ord + Default> Signal<T> {
     }
 
     /// Signals a notification that does not say where its rows are.
-    pub(super) fn published(&self) {
+    pub(crate) fn published(&self) {
         self.add(|reasons| (reasons.look, reasons.is_notified) = (true, true));
     }
 
-    pub(in crate::relay) fn look(&self) {
+    pub(crate) fn look(&self) {
         self.add(|reasons| reasons.look = true);
     }
 
@@ -50,7 +50,7 @@ impl<T: Ord + Default> Signal<T> {
     }
 
     /// Waits until there is a reason, and takes all reasons. Safe to cancel.
-    pub(in crate::relay) async fn next(&self) -> Reasons<T> {
+    pub(crate) async fn next(&self) -> Reasons<T> {
         loop {
             self.notify.notified().await;
             let reasons = mem::take(&mut *locked(&self.reasons));
@@ -64,13 +64,13 @@ impl<T: Ord + Default> Signal<T> {
     ///
     /// The task has probably claimed the announced rows already. It still probes when it next becomes idle, because they may have been
     /// behind its watermarks.
-    pub(in crate::relay) fn take_notified(&self) -> bool {
+    pub(crate) fn take_notified(&self) -> bool {
         let mut reasons = locked(&self.reasons);
         reasons.look |= !mem::take(&mut reasons.announced).is_empty();
         mem::take(&mut reasons.is_notified)
     }
 
-    pub(in crate::relay) fn is_notified(&self) -> bool {
+    pub(crate) fn is_notified(&self) -> bool {
         locked(&self.reasons).is_notified
     }
 }

@@ -8,20 +8,20 @@ use std::{ops::ControlFlow, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::activity::Task;
 use crate::{
     Error,
     relay::{
-        Mode, Run,
+        Mode,
         connection::{Connection, with_session},
         scheduler::backoff::Backoff,
+        state::{activity::Task, context::RunContext},
         status::health::Operation,
     },
     store::DbTime,
 };
 
-/// A task that [`Run::poll`] drives.
-pub(in crate::relay) trait Poller: Send {
+/// A task that [`poll`] drives.
+pub(crate) trait Poller: Send {
     const TASK: Task;
     /// The operation under which failures are reported.
     const OPERATION: Operation;
@@ -41,11 +41,11 @@ pub(in crate::relay) trait Poller: Send {
     }
 }
 
-pub(in crate::relay) type Idled = ControlFlow<Result<(), Error>>;
+pub(crate) type Idled = ControlFlow<Result<(), Error>>;
 
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::relay) enum Step {
+pub(crate) enum Step {
     /// More work may be ready immediately. The step does not show that an earlier failure is over: it may only have probed.
     Again,
     /// Like `Again`, after statements whose success shows that the task is healthy.
@@ -55,17 +55,17 @@ pub(in crate::relay) enum Step {
 }
 
 impl Step {
-    pub(in crate::relay) fn until(at: Instant) -> Self {
+    pub(crate) fn until(at: Instant) -> Self {
         Self::Idle(Some(at.saturating_duration_since(Instant::now())))
     }
 
     /// Also wakes at this time, if there is one.
-    pub(in crate::relay) fn or_at(self, at: Option<Instant>) -> Self {
+    pub(crate) fn or_at(self, at: Option<Instant>) -> Self {
         at.map_or(self, |at| self.and(Self::until(at)))
     }
 
     /// Combines the results of two parts of a step.
-    pub(in crate::relay) fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Idle(one), Self::Idle(other)) => {
                 Self::Idle([one, other].into_iter().flatten().min())
@@ -75,7 +75,7 @@ impl Step {
     }
 
     /// Marks the step as evidence that the task is healthy.
-    pub(in crate::relay) fn worked(self) -> Self {
+    pub(crate) fn worked(self) -> Self {
         match self {
             Self::Again => Self::Worked,
             step => step,
@@ -83,55 +83,53 @@ impl Step {
     }
 }
 
-impl Run {
-    /// Runs a task until it finishes or `stop` is cancelled. A drain also ends at the first failure.
-    pub(in crate::relay) async fn poll<P: Poller>(
-        &self,
-        task: &mut P,
-        stop: &CancellationToken,
-    ) -> Result<(), Error> {
-        let (health, mut backoff) = (&self.setup.health_state, Backoff::default());
-        while !stop.is_cancelled() {
-            match task.step().await {
-                Ok(Step::Again) => {}
-                Ok(step) => {
-                    health.note(P::OPERATION, task.lasting_error().map_or(Ok(()), Err));
-                    backoff.reset();
-                    let Step::Idle(next) = step else {
-                        self.activity.busy(P::TASK);
-                        continue;
-                    };
-                    if let ControlFlow::Break(result) = task.idle(next).await {
-                        return result;
-                    }
-                }
-                Err(error) if self.mode == Mode::Drain => return Err(error),
-                Err(error) => {
-                    health.note(P::OPERATION, Err(&error));
-                    self.activity.busy(P::TASK);
-                    task.recover(&error);
-                    let pause = tokio::time::sleep(backoff.next());
-                    let _ = stop.run_until_cancelled(pause).await;
+/// Runs a task until it finishes or `stop` is cancelled. A drain also ends at the first failure.
+pub(crate) async fn poll<P: Poller>(
+    run: &RunContext,
+    task: &mut P,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let (health, mut backoff) = (&run.setup.health_state, Backoff::default());
+    while !stop.is_cancelled() {
+        match task.step().await {
+            Ok(Step::Again) => {}
+            Ok(step) => {
+                health.note(P::OPERATION, task.lasting_error().map_or(Ok(()), Err));
+                backoff.reset();
+                let Step::Idle(next) = step else {
+                    run.activity.busy(P::TASK);
+                    continue;
+                };
+                if let ControlFlow::Break(result) = task.idle(next).await {
+                    return result;
                 }
             }
+            Err(error) if run.mode == Mode::Drain => return Err(error),
+            Err(error) => {
+                health.note(P::OPERATION, Err(&error));
+                run.activity.busy(P::TASK);
+                task.recover(&error);
+                let pause = tokio::time::sleep(backoff.next());
+                let _ = stop.run_until_cancelled(pause).await;
+            }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Checks that the tables may be used. Before a drain's first claim, also sets `cutoff` to the database's time, because a drain
-    /// claims only the rows that were due when it began.
-    pub(in crate::relay) async fn before_claims(
-        &self,
-        connection: &mut Connection,
-        cutoff: &mut Option<DbTime>,
-    ) -> Result<(), Error> {
-        self.setup.check_tables(connection).await?;
-        if self.mode == Mode::Drain && cutoff.is_none() {
-            let now = with_session!(connection, "reading the database's clock", |session| {
-                session.now()
-            });
-            *cutoff = Some(now?);
-        }
-        Ok(())
+/// Checks that the tables may be used. Before a drain's first claim, also sets `cutoff` to the database's time, because a drain
+/// claims only the rows that were due when it began.
+pub(crate) async fn before_claims(
+    run: &RunContext,
+    connection: &mut Connection,
+    cutoff: &mut Option<DbTime>,
+) -> Result<(), Error> {
+    run.setup.check_tables(connection).await?;
+    if run.mode == Mode::Drain && cutoff.is_none() {
+        let now = with_session!(connection, "reading the database's clock", |session| {
+            session.now()
+        });
+        *cutoff = Some(now?);
     }
+    Ok(())
 }

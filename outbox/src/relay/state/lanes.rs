@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering},
 };
 
-use super::group::places::Place;
+use super::places::Place;
 use crate::{
     relay::scheduler::memory::QueueBudget,
     row::lane::{LANES, LaneKey},
@@ -34,7 +34,7 @@ pub(crate) enum Stop {
 pub(crate) struct LaneSlot {
     lanes: Arc<LaneStates>,
     pub(crate) key: LaneKey,
-    pub(super) due_at: DbTime,
+    pub(crate) due_at: DbTime,
     /// Set if the topic is in an order group.
     pub(crate) place: Option<Arc<Place>>,
     /// Set if the row was claimed by its group.
@@ -43,9 +43,9 @@ pub(crate) struct LaneSlot {
 
 /// The rows and bytes that a group's claims have in flight. They are limited like those of one topic.
 #[derive(Debug)]
-pub(super) struct GroupLoad {
-    pub(super) lanes: LaneStates,
-    pub(super) budget: Arc<QueueBudget>,
+pub(crate) struct GroupLoad {
+    pub(crate) lanes: LaneStates,
+    pub(crate) budget: Arc<QueueBudget>,
 }
 
 impl LaneStates {
@@ -65,19 +65,19 @@ impl LaneStates {
         self.finished[lane].fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn in_flight(&self, lane: usize) -> usize {
+    pub(crate) fn in_flight(&self, lane: usize) -> usize {
         self.in_flight[lane].load(Ordering::Acquire)
     }
 
-    pub(super) fn total(&self) -> usize {
+    pub(crate) fn total(&self) -> usize {
         (0..LANES).map(|lane| self.in_flight(lane)).sum()
     }
 
-    pub(super) fn finished(&self, lane: usize) -> u64 {
+    pub(crate) fn finished(&self, lane: usize) -> u64 {
         self.finished[lane].load(Ordering::Relaxed)
     }
 
-    pub(super) fn stop(&self, lane: usize, why: Stop) {
+    pub(crate) fn stop(&self, lane: usize, why: Stop) {
         self.stops[lane].fetch_max(why as u8, Ordering::AcqRel);
     }
 
@@ -85,16 +85,16 @@ impl LaneStates {
         Stop::of(self.stops[lane].load(Ordering::Acquire))
     }
 
-    pub(super) fn is_any_stopped(&self) -> bool {
+    pub(crate) fn is_any_stopped(&self) -> bool {
         (0..LANES).any(|lane| self.stopped(lane).is_some())
     }
 
-    pub(super) fn can_resume(&self, lane: usize) -> bool {
+    pub(crate) fn can_resume(&self, lane: usize) -> bool {
         self.stopped(lane).is_some() && self.in_flight(lane) == 0
     }
 
     /// Ends the lane's stop if it has no rows in flight, and returns the reason for it.
-    pub(super) fn resume(&self, lane: usize) -> Option<Stop> {
+    pub(crate) fn resume(&self, lane: usize) -> Option<Stop> {
         Stop::of(
             self.can_resume(lane)
                 .then(|| self.stops[lane].swap(0, Ordering::AcqRel))?,
@@ -115,7 +115,7 @@ impl LaneSlot {
         Arc::ptr_eq(&self.lanes, topic)
     }
 
-    pub(super) fn count_in(&mut self, group: &Arc<GroupLoad>) {
+    pub(crate) fn count_in(&mut self, group: &Arc<GroupLoad>) {
         group.lanes.in_flight[self.key.lane()].fetch_add(1, Ordering::Relaxed);
         self.group = Some(Arc::clone(group));
     }

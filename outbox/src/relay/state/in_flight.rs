@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -15,14 +15,14 @@ use tokio::{
 };
 use uuid::Uuid;
 
+use super::lanes::{LaneSlot, LaneStates};
 use crate::{
     handler::lease::Lease,
     relay::{
-        ordered::lanes::{LaneSlot, LaneStates},
         scheduler::{capacity::Capacity, limits::HandlerSlot, memory::HeldBytes},
         support::locked,
     },
-    store::LeaseId,
+    store::{LeaseId, Settlement},
 };
 
 /// All leases of one relay. A row is in this set from its claim until its settle is acknowledged or its lease is lost. The task that
@@ -41,6 +41,10 @@ pub(crate) struct InFlight {
     /// Has one receiver for each task that is waiting for a row to be removed.
     waiting: watch::Sender<()>,
     began_to_wait: Notify,
+    /// The lanes of each ordered topic.
+    lanes: Vec<Arc<LaneStates>>,
+    /// Whether the table may show leases as expired although this relay still holds them.
+    pub(crate) renews_late: AtomicBool,
 }
 
 /// A handle to an in-flight row. The index is reused after the row is removed, so lookups also compare the lease id.
@@ -53,6 +57,15 @@ pub(crate) struct Ticket {
 /// A slab keeps the rows of a claim adjacent in memory. A hash table would cause a cache miss for each row.
 #[derive(Debug, Default)]
 struct Leases(Slab<Held>);
+
+impl Ticket {
+    pub(crate) fn of(settlement: &Settlement) -> Self {
+        Self {
+            lease: settlement.lease,
+            index: settlement.index,
+        }
+    }
+}
 
 impl Leases {
     fn get(&mut self, ticket: Ticket) -> Option<&mut Held> {
@@ -85,7 +98,7 @@ struct Held {
 }
 
 impl InFlight {
-    pub(crate) fn new(size: usize) -> Self {
+    pub(crate) fn new(size: usize, ordered_topics: usize) -> Self {
         Self {
             size,
             used: AtomicU64::new(0),
@@ -94,7 +107,14 @@ impl InFlight {
             left: Notify::new(),
             waiting: watch::Sender::default(),
             began_to_wait: Notify::new(),
+            lanes: (0..ordered_topics).map(|_| Arc::default()).collect(),
+            renews_late: AtomicBool::new(false),
         }
+    }
+
+    /// The lanes of the ordered topic with this index in `Setup::ordered`.
+    pub(crate) fn lanes(&self, topic: usize) -> &Arc<LaneStates> {
+        &self.lanes[topic]
     }
 
     /// Adds a row with its attempt number. `filling` is the number of such rows that would fill the relay.
@@ -227,6 +247,13 @@ impl InFlight {
 
     pub(crate) fn len(&self) -> usize {
         locked(&self.leases).0.len()
+    }
+
+    /// Waits until no row is in flight.
+    pub(crate) async fn emptied(&self) {
+        while !self.is_empty() {
+            self.left(|| !self.is_empty()).await;
+        }
     }
 
     /// Waits until no outcome is waiting to be recorded.

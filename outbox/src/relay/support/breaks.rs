@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::relay::support::{locked, spawn_boxed};
+use super::{locked, spawn_boxed};
 
 /// A poll of this length counts as blocking.
 const BLOCKING: Duration = Duration::from_millis(1);
@@ -31,7 +31,7 @@ const MOST_BLOCKED: Duration = Duration::from_millis(300);
 
 /// The breaks of all deliveries of a relay.
 #[derive(Debug)]
-pub(in crate::relay) struct Breaks {
+pub(crate) struct Breaks {
     /// The blocked time after which a break begins.
     after: Duration,
     /// Changes only while `state` is locked.
@@ -52,13 +52,13 @@ struct State {
 
 /// A statement that has to return in time. Drop this value when it has.
 #[derive(Debug)]
-pub(in crate::relay) struct Expected<'b> {
+pub(crate) struct Expected<'b> {
     breaks: &'b Breaks,
     key: usize,
 }
 
 impl Breaks {
-    pub(in crate::relay) fn new(lease: Duration) -> Arc<Self> {
+    pub(crate) fn new(lease: Duration) -> Arc<Self> {
         Arc::new(Self {
             after: MOST_BLOCKED.min(lease / 20),
             is_on: AtomicBool::new(false),
@@ -68,7 +68,7 @@ impl Breaks {
     }
 
     /// Expects a statement, which is late if it has not returned by this time.
-    pub(in crate::relay) fn expect(&self, late_at: Instant) -> Expected<'_> {
+    pub(crate) fn expect(&self, late_at: Instant) -> Expected<'_> {
         Expected {
             breaks: self,
             key: locked(&self.state).late_at.insert(late_at),
@@ -76,7 +76,7 @@ impl Breaks {
     }
 
     /// Runs a delivery, but does not poll it during a break.
-    pub(super) fn between_polls<F: Future>(
+    pub(crate) fn between_polls<F: Future>(
         self: &Arc<Self>,
         mut delivery: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {

@@ -22,7 +22,7 @@ use crate::{
 const RECENT: usize = 3;
 
 /// The counters of a run, by the name under which each queue is reported.
-pub(in crate::relay) struct Tallies {
+pub(crate) struct Tallies {
     began: Instant,
     queues: HashMap<&'static str, (Mutex<Tally>, Arc<Limiter>), RandomState>,
 }
@@ -47,14 +47,14 @@ struct Interval {
 }
 
 /// Measures a call of a handler or sink, until this guard is dropped.
-pub(in crate::relay) struct Call<'t> {
+pub(crate) struct Call<'t> {
     tallies: &'t Tallies,
     name: &'static str,
     started: Duration,
 }
 
 impl Tallies {
-    pub(in crate::relay) fn of(served: &[Served]) -> Self {
+    pub(crate) fn of(served: &[Served]) -> Self {
         let tally = |served: &Served| {
             (
                 served.display_name,
@@ -67,28 +67,23 @@ impl Tallies {
         }
     }
 
-    pub(in crate::relay) fn delivered(&self, name: &str) {
+    pub(crate) fn delivered(&self, name: &str) {
         self.change(name, |tally| tally.current.figures.delivered += 1);
     }
 
-    pub(in crate::relay) fn failed(&self, name: &str) {
+    pub(crate) fn failed(&self, name: &str) {
         self.change(name, |tally| tally.current.figures.failed += 1);
     }
 
     /// Whether any attempt has failed in the current interval.
-    pub(in crate::relay) fn has_failures(&self) -> bool {
+    pub(crate) fn has_failures(&self) -> bool {
         self.queues
             .values()
             .any(|(tally, _)| locked(tally).current.figures.failed > 0)
     }
 
     /// Counts a call that starts `now`, whose oldest message has been due for `delay`.
-    pub(in crate::relay) fn call(
-        &self,
-        name: &'static str,
-        now: Instant,
-        delay: Duration,
-    ) -> Call<'_> {
+    pub(crate) fn call(&self, name: &'static str, now: Instant, delay: Duration) -> Call<'_> {
         let started = now - self.began;
         self.change(name, |tally| {
             tally.current.figures.delay = tally.current.figures.delay.max(delay);
@@ -103,7 +98,7 @@ impl Tallies {
     }
 
     /// Ends the current interval. Returns its figures and the current rates, both without the idle queues.
-    pub(in crate::relay) fn take(&self) -> (FiguresByQueue, Vec<RecentWork>) {
+    pub(crate) fn take(&self) -> (FiguresByQueue, Vec<RecentWork>) {
         let (mut figures, mut activity) = (FiguresByQueue::new(), Vec::new());
         let now = self.began.elapsed();
         for (name, (tally, limiter)) in &self.queues {

@@ -7,10 +7,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::Reasons;
 use crate::relay::{
-    Run,
     connection::{Connection, with_session},
+    setup::Setup,
+    state::wake::{Reasons, Wake},
     support::locked,
 };
 
@@ -20,24 +20,29 @@ const QUIET: Duration = Duration::from_secs(3);
 const RESTING_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One task's watch.
-pub(crate) struct Watch {
+pub(crate) struct Watch<'r> {
+    wake: &'r Wake,
+    /// `None` if the store does not watch for commits.
+    interval: Option<Duration>,
     /// Signals that a publish in this process may have committed.
     requests: Receiver<()>,
     checked_at: Instant,
 }
 
-impl Watch {
-    pub(crate) fn new(run: &Run) -> Self {
+impl<'r> Watch<'r> {
+    pub(crate) fn new(setup: &Setup, wake: &'r Wake) -> Self {
         Self {
-            requests: run.wake.check_file.subscribe(),
+            wake,
+            interval: setup.store.watch_interval(),
+            requests: wake.check_file.subscribe(),
             checked_at: Instant::now(),
         }
     }
 
     /// Waits until the store detects a commit. Never completes if the store does not watch for commits.
-    pub(crate) async fn committed(&mut self, run: &Run, connection: &mut Connection) {
+    pub(crate) async fn committed(&mut self, connection: &mut Connection) {
         loop {
-            self.check_is_due(run).await;
+            self.check_is_due().await;
             if self.has_changed(connection).await {
                 return;
             }
@@ -45,20 +50,20 @@ impl Watch {
     }
 
     /// Waits until the store detects a commit, the claiming task is woken, or it is time `until`. Returns `None` in the last case.
-    pub(super) async fn committed_or_woken(
+    pub(crate) async fn committed_or_woken(
         &mut self,
-        run: &Run,
         connection: &mut Connection,
         until: Instant,
     ) -> Option<Reasons<usize>> {
+        let wake = self.wake;
         // Under a load from another process, more rows have arrived during the last claim.
-        let mut is_due = run.setup.store.watch_interval().is_some() && !is_resting(run);
+        let mut is_due = self.interval.is_some() && !self.is_resting();
         while !(is_due && self.has_changed(connection).await) {
             // A signal must not cancel the statement.
             tokio::select! {
                 biased;
-                woken = timeout_at(until, run.wake.claims.next()) => return woken.ok(),
-                () = self.check_is_due(run) => is_due = true,
+                woken = timeout_at(until, wake.claims.next()) => return woken.ok(),
+                () = self.check_is_due() => is_due = true,
             }
         }
         Some(Reasons {
@@ -67,10 +72,10 @@ impl Watch {
         })
     }
 
-    async fn check_is_due(&mut self, run: &Run) {
-        let interval = match run.setup.store.watch_interval() {
+    async fn check_is_due(&mut self) {
+        let interval = match self.interval {
             None => return std::future::pending().await,
-            Some(_) if is_resting(run) => RESTING_INTERVAL,
+            Some(_) if self.is_resting() => RESTING_INTERVAL,
             Some(interval) => interval,
         };
         let _ = timeout_at(self.checked_at + interval, self.requests.changed()).await;
@@ -83,9 +88,9 @@ impl Watch {
         // If this is an error, the next probe reports it.
         !matches!(changed, Ok(false))
     }
-}
 
-fn is_resting(run: &Run) -> bool {
-    let awaited = run.wake.awaited.as_ref();
-    awaited.is_some_and(|awaited| locked(awaited).surprised_at.elapsed() >= QUIET)
+    fn is_resting(&self) -> bool {
+        let awaited = self.wake.awaited.as_ref();
+        awaited.is_some_and(|awaited| locked(awaited).surprised_at.elapsed() >= QUIET)
+    }
 }
