@@ -21,7 +21,7 @@ use crate::{
         scheduler::{backoff::Backoff, capacity::Room, round_robin::Found},
         support::log_limit::LogLimiter,
     },
-    store::{Claim, Fault, Probe},
+    store::{Claim, Probe},
 };
 
 /// The most refused claims in one turn of a route. If the turn reaches this limit without claiming a row, the route is backed off.
@@ -169,10 +169,7 @@ impl Claimer<'_> {
                 }
                 Err(error) => error,
             };
-            if matches!(
-                self.connection.fault(&error),
-                Fault::Connection | Fault::Busy
-            ) {
+            if self.connection.affects_all(&error) {
                 return Err(error);
             }
             refusals += 1;

@@ -414,6 +414,11 @@ impl Connection {
         }
     }
 
+    /// Whether the error of the last operation is likely to hit any other operation too, whichever rows that concerns.
+    pub(super) fn affects_all(&self, error: &Error) -> bool {
+        matches!(self.fault(error), Fault::Connection | Fault::Busy)
+    }
+
     /// Leaves shared sessions open for the other tasks.
     pub(super) async fn close(&mut self) {
         if let Some(OpenSession { session, .. }) = self.session.take() {

@@ -18,7 +18,7 @@ use crate::{
         Counts, Mode, claim,
         deliver::{Deliveries, settle},
         fan_out,
-        ordered::{self, group::gate},
+        ordered::{deliver::gate, holder},
         receive,
         state::{activity::Task, admission::Admission},
         support::{spawn_boxed, unwrapped},
@@ -95,7 +95,7 @@ impl Run {
             let _ = drained.send(Ok(()));
         } else {
             helpers.push(self.spawn(|run| {
-                ordered::run(
+                holder::run(
                     &run.context,
                     &run.admission,
                     &run.wake,

@@ -24,7 +24,7 @@ use crate::{
             leased::Leased,
             rows::{CallRows, Joining},
         },
-        ordered::keys::{Blocked, InOrder},
+        ordered::deliver::keys::{Blocked, InOrder},
         run::Run,
     },
     row::lane::LaneKey,

@@ -13,7 +13,7 @@ use crate::{
         Mode, Relay,
         connection::with_session,
         deliver::{dispatch, settle, workers::Workers},
-        ordered,
+        ordered::{self, deliver::gate},
         run::{Common, Run},
         scheduler::limits::Limiter,
         setup::served::Part,
@@ -153,7 +153,7 @@ impl Relay {
             settlements,
             &done,
         ));
-        let groups = Box::pin(ordered::group::gate::run(
+        let groups = Box::pin(gate::run(
             &run.context,
             &run.ordered.gate,
             &run.admission.slots,

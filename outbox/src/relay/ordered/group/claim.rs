@@ -1,22 +1,25 @@
 //! Claims from a group without a probe. The lanes are those that publishers have announced, those in which the overview found rows, or
 //! all lanes while messages keep arriving.
 //!
-//! Such a claim checks pauses, outages and subscribers itself. Anything unusual is left to the topics' own turns.
+//! Such a claim checks pauses, outages and subscribers itself. Anything unusual is left to the topics' own claims.
 
 use std::{array, collections::BTreeSet};
 
 use tokio::time::Instant;
 
+use super::GroupClaims;
 use crate::{
     Error,
     relay::{
         ordered::{
-            LaneHolder, RoundKind,
-            fetch::ClaimKind,
-            maintain::TopicLane,
-            topic::{ClaimedBy, Lane, LastTurn},
+            claim::{
+                ClaimKind, LaneClaims,
+                topic::{ClaimedBy, LastClaim},
+            },
+            held_lanes::HeldLanes,
+            holds::{TopicLane, topic::Lane},
         },
-        task::polling::{Step, before_claims},
+        task::polling::Step,
     },
     row::lane::LANES,
 };
@@ -31,24 +34,30 @@ pub(super) enum Outcome {
     Unfinished,
 }
 
-impl LaneHolder<'_> {
-    /// Claims from each group, before or after the topics' own turns.
-    pub(in crate::relay::ordered) async fn claim_groups(&mut self) -> Result<Step, Error> {
+impl GroupClaims {
+    /// Claims from each group, before or after the topics' own claims.
+    pub(in crate::relay::ordered) async fn claim_groups(
+        &mut self,
+        held: &mut HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
+    ) -> Result<Step, Error> {
         let mut step = Step::Idle(None);
-        for group in (self.first_group..self.groups.len()).chain(0..self.first_group) {
-            if self.round == RoundKind::OutOfTurn || self.run.stop.is_cancelled() {
+        for group in
+            (claims.rotation.first_group..self.groups.len()).chain(0..claims.rotation.first_group)
+        {
+            if claims.run.stop.is_cancelled() {
                 break;
             }
-            step = step.and(match self.claim_group(group, None).await? {
+            step = step.and(match self.claim_group(held, claims, group, None).await? {
                 Outcome::Nothing => {
-                    let topics = self.mergeable(group).into_iter();
-                    Step::Idle(topics.filter_map(|it| self.served(it).refilled()).min())
+                    let topics = self.mergeable(held, claims, group).into_iter();
+                    Step::Idle(topics.filter_map(|it| claims.served(it).refilled()).min())
                 }
                 // After a few rows that were all there is, the relay waits for a notification.
                 Outcome::AllRows
-                    if self.is_trickle()
-                        && !self.cooldown.is_pending()
-                        && self.run.is_notified() =>
+                    if claims.pacing.is_trickle()
+                        && !claims.pacing.cooldown.is_pending()
+                        && claims.run.is_notified() =>
                 {
                     Step::Idle(None)
                 }
@@ -61,29 +70,33 @@ impl LaneHolder<'_> {
     /// Claims from these lanes only. `full_round_at` is when the last full round expected more work.
     pub(in crate::relay::ordered) async fn claim_announced(
         &mut self,
+        held: &mut HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
         lanes: BTreeSet<TopicLane>,
         full_round_at: Instant,
     ) -> Result<Step, Error> {
-        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
-        before_claims(self.run, connection, cutoff).await?;
         let (mut groups, mut announced) =
-            (BTreeSet::new(), vec![[false; LANES]; self.topics.len()]);
+            (BTreeSet::new(), vec![[false; LANES]; claims.topics.len()]);
         for (topic, lane) in lanes {
-            let holding = &mut self.topics[topic];
+            let holding = &mut claims.topics[topic];
             // The holders of the other lanes have received the same announcement.
-            if holding.lanes[lane] == Lane::Held {
+            if held.holds.lanes(topic)[lane] == Lane::Held {
                 groups.insert(holding.group);
                 announced[topic][lane] = true;
                 // Subscribers' copies are written rows.
-                holding.written[lane] |= !self.run.setup.ordered[topic].queue.is_published();
+                holding.written[lane] |= !claims.run.setup.ordered[topic].queue.is_published();
             }
         }
         for group in groups {
-            if self.claim_group(group, Some(&announced)).await? != Outcome::AllRows {
+            if self
+                .claim_group(held, claims, group, Some(&announced))
+                .await?
+                != Outcome::AllRows
+            {
                 return Ok(Step::Again);
             }
         }
-        Ok(match self.cooldown.is_pending() {
+        Ok(match claims.pacing.cooldown.is_pending() {
             true => Step::Again,
             false => Step::until(full_round_at),
         })
@@ -92,14 +105,17 @@ impl LaneHolder<'_> {
     /// Claims from the announced lanes of each topic, or else from those that may have rows.
     async fn claim_group(
         &mut self,
+        held: &mut HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
         group: usize,
         announced: Option<&[[bool; LANES]]>,
     ) -> Result<Outcome, Error> {
         let (mut outcome, mut merged, mut singles) = (Outcome::Nothing, [false; LANES], Vec::new());
-        let mergeable = self.mergeable(group);
+        let mergeable = self.mergeable(held, claims, group);
         for &topic in &self.groups[group].members {
-            let lanes = announced.map_or_else(|| self.likely_lanes(topic), |all| all[topic]);
-            let (is_merged, is_single) = match self.topics[topic].claimed_by {
+            let lanes =
+                announced.map_or_else(|| claims.likely_lanes(held, topic), |all| all[topic]);
+            let (is_merged, is_single) = match claims.topics[topic].claimed_by {
                 ClaimedBy::Merge => (true, false),
                 _ if announced.is_some() => (false, true),
                 // The merge also checks whether a topic that it has left out can join it again.
@@ -113,7 +129,7 @@ impl LaneHolder<'_> {
             }
         }
         if announced.is_some() && merged.contains(&true) {
-            outcome = match Box::pin(self.claim_merged(group, merged)).await? {
+            outcome = match Box::pin(self.claim_merged(held, claims, group, merged)).await? {
                 Outcome::AllRows => Outcome::AllRows,
                 _ => return Ok(Outcome::Unfinished),
             };
@@ -121,49 +137,48 @@ impl LaneHolder<'_> {
             for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(merged) {
                 *since = since.filter(|_| is_wanted);
             }
-            outcome = Box::pin(self.claim_merged(group, merged)).await?;
+            outcome = Box::pin(self.claim_merged(held, claims, group, merged)).await?;
         }
-        // These come last, because a topic that finds no room continues in its own turn.
+        // These come last, because a topic that finds no room continues with its own claims.
         for (topic, lanes) in singles {
-            outcome = outcome.max(self.claim_single(topic, lanes).await?);
+            outcome = outcome.max(self.claim_single(held, claims, topic, lanes).await?);
             // After an empty lane, the probe decides anew which lanes are due.
-            if announced.is_some() && self.topics[topic].last_turn.had_empty_lane() {
-                self.topics[topic].due.clear();
+            if announced.is_some() && claims.topics[topic].last_claim.had_empty_lane() {
+                claims.topics[topic].due.clear();
             }
         }
         Ok(outcome)
     }
 
     /// Claims from one topic. Its statement needs neither a merge nor a proof, and so takes half the time.
-    async fn claim_single(&mut self, topic: usize, lanes: [bool; LANES]) -> Result<Outcome, Error> {
+    async fn claim_single(
+        &mut self,
+        held: &mut HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
+        topic: usize,
+        lanes: [bool; LANES],
+    ) -> Result<Outcome, Error> {
         // With many groups or a distant database, their claims can take longer than a hold lasts.
-        self.renew_lanes().await?;
-        if !self.may_skip_probe(topic) {
+        held.renew().await?;
+        if !self.may_skip_probe(held, claims, topic) {
             return Ok(Outcome::Unfinished);
         }
-        let (first_topic, claimed) = (self.first_topic, self.claimed_in_step);
-        self.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect::<Vec<_>>();
-        self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
-        let holding = &mut self.topics[topic];
-        if self.claimed_in_step > claimed {
-            // The topics that wait for room in their own turns keep their order, and go first.
-            (self.first_topic, self.groups_go_first) = (first_topic, false);
-            self.first_group = holding.group + 1;
+        let (first_topic, claimed) = (claims.rotation.first_topic, claims.pacing.claimed_in_step);
+        claims.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect::<Vec<_>>();
+        claims
+            .claim_lanes(held, topic, ClaimKind::UnprobedLanes)
+            .await?;
+        let holding = &mut claims.topics[topic];
+        if claims.pacing.claimed_in_step > claimed {
+            // The topics that wait for room for their own claims keep their order, and go first.
+            (claims.rotation.first_topic, claims.rotation.groups_go_first) = (first_topic, false);
+            claims.rotation.first_group = holding.group + 1;
         }
         Ok(
-            match holding.due.is_empty() && holding.last_turn == LastTurn::Rows {
+            match holding.due.is_empty() && holding.last_claim == LastClaim::Rows {
                 true => Outcome::AllRows,
                 false => Outcome::Unfinished,
             },
         )
-    }
-
-    /// The topic's open lanes that may have rows. Without an overview, those are all of them.
-    pub(in crate::relay::ordered) fn likely_lanes(&self, topic: usize) -> [bool; LANES] {
-        let overview = self.topics[topic].overview;
-        array::from_fn(|lane| {
-            overview.is_none_or(|it| it.needs_probe || it.unwritten.contains(lane))
-                && self.is_open(topic, lane)
-        })
     }
 }

@@ -5,16 +5,18 @@ use std::{array, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::claim::Outcome;
+use super::{GroupClaims, claim::Outcome};
 use crate::{
     Error,
     relay::{
         connection::with_session,
         ordered::{
-            LaneHolder,
-            fetch::number_of,
-            start::Leasing,
-            topic::{ClaimedBy, Merging},
+            claim::{
+                LaneClaims, number_of,
+                topic::{ClaimedBy, Merging},
+            },
+            deliver::start::Leasing,
+            held_lanes::HeldLanes,
         },
         scheduler::{
             capacity::Room,
@@ -35,19 +37,21 @@ const LONG_SUSPENSION: Duration = Duration::from_secs(60);
 /// After a claim that needed a merge, the cheaper statement is skipped for this long.
 const MERGING_FOR: Duration = Duration::from_millis(200);
 
-impl LaneHolder<'_> {
+impl GroupClaims {
     pub(super) async fn claim_merged(
         &mut self,
+        held: &mut HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
         group: usize,
         wanted: [bool; LANES],
     ) -> Result<Outcome, Error> {
-        let topics = &self.mergeable(group);
+        let topics = &self.mergeable(held, claims, group);
         let lanes: Vec<_> = (0..LANES)
-            .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane])
+            .filter(|lane| !self.is_recovering(held, claims, group, topics, *lane) && wanted[*lane])
             .collect();
-        // A topic that has dropped out since the round began needs a turn of its own.
+        // A topic that has dropped out since the round began needs its own claims.
         let has_dropped_out = |topic: &usize| {
-            self.topics[*topic].claimed_by == ClaimedBy::Merge && !topics.contains(topic)
+            claims.topics[*topic].claimed_by == ClaimedBy::Merge && !topics.contains(topic)
         };
         let needs_round = self.groups[group].members.iter().any(has_dropped_out);
         let nothing = if needs_round {
@@ -59,31 +63,42 @@ impl LaneHolder<'_> {
             return Ok(nothing);
         }
         // Both the order within a topic and the proofs depend on the blocked keys. The next round lists them.
-        if topics.iter().any(|topic| self.topics[*topic].needs_listing) {
+        if topics
+            .iter()
+            .any(|topic| held.blocked.topics[*topic].needs_listing())
+        {
             return Ok(Outcome::Unfinished);
         }
-        let (room, _reserved) = self.group_room(group, topics, &lanes);
+        let (room, _reserved) = self.group_room(claims, group, topics, &lanes);
         let has_room = room.per_lane.iter().any(|limit| *limit > 0);
         let Some(_permit) = has_room
-            .then(|| self.admission.permits.ask(Claimant::Ordered, Request::Due))
+            .then(|| {
+                claims
+                    .admission
+                    .permits
+                    .ask(Claimant::Ordered, Request::Due)
+            })
             .flatten()
         else {
             return Ok(nothing);
         };
         // Read this before the lanes and their rows, so that any later failure voids the proofs.
-        let since = self.ordered.gate.places.now();
-        let (claim, sent) = (self.describe(group, topics, &lanes, &room), Instant::now());
-        let found = match with_session!(self.connection, "claiming messages", |session| session
+        let since = claims.ordered.gate.places.now();
+        let (claim, sent) = (
+            self.describe(held, claims, group, topics, &lanes, &room),
+            Instant::now(),
+        );
+        let found = match with_session!(held.connection, "claiming messages", |session| session
             .claim_group(&claim))
         {
             Ok(found) => found,
             Err(error) => {
                 return self
-                    .separate(topics, &lanes, error)
+                    .separate(held, claims, topics, &lanes, error)
                     .map(|()| Outcome::Unfinished);
             }
         };
-        let mut needs_round = self.update_topics(topics, &claim, &found) || needs_round;
+        let mut needs_round = self.update_topics(claims, topics, &claim, &found) || needs_round;
         for &(lane, _) in &claim.lanes {
             // Other lanes may have left their room to this one, so they need a claim even if this one was empty.
             let has_more = &mut self.groups[group].backlogs.has_more[lane];
@@ -105,20 +120,20 @@ impl LaneHolder<'_> {
                 Outcome::Nothing
             });
         }
-        self.count_claim(rows);
-        (self.first_group, self.groups_go_first) = (group + 1, false);
-        self.claimed_in_step += rows;
-        self.cool_down_after(sent, self.claimed_in_step == rows);
+        claims.count_claim(rows);
+        (claims.rotation.first_group, claims.rotation.groups_go_first) = (group + 1, false);
+        claims.pacing.claimed_in_step += rows;
+        claims.cool_down_after(sent, claims.pacing.claimed_in_step == rows);
         if has_more {
-            self.cooldown.left_behind();
+            claims.pacing.cooldown.left_behind();
         }
         let leasing = Leasing {
-            ordered: self.ordered,
+            ordered: claims.ordered,
             filling: room.filling,
             claimed_at: sent,
             group: Some(&self.groups[group].load),
         };
-        self.start_merged(topics, &claim, found, &leasing, since);
+        self.start_merged(claims, topics, &claim, found, &leasing, since);
         Ok(if has_more || needs_round {
             Outcome::Unfinished
         } else {
@@ -128,33 +143,36 @@ impl LaneHolder<'_> {
 
     fn describe(
         &mut self,
+        held: &HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
         group: usize,
         topics: &[usize],
         lanes: &[usize],
         room: &Room,
     ) -> GroupClaim {
         let (run, mut members, mut positions) =
-            (self.run, Vec::new(), vec![None; self.topics.len()]);
+            (claims.run, Vec::new(), vec![None; claims.topics.len()]);
         let highest_limit = *room.per_lane.iter().max().unwrap_or(&0);
         for &topic in topics {
-            self.topics[topic].rewind_after(self.poll);
-            let (holding, ordered) = (&self.topics[topic], &run.setup.ordered[topic]);
+            claims.topics[topic].rewind_after(held.holds.poll);
+            let (holding, ordered) = (&claims.topics[topic], &run.setup.ordered[topic]);
             let versions = &run.setup.served[ordered.served()];
             positions[topic] = Some(members.len());
             members.push(GroupMember {
                 topic: ordered.queue.topic,
                 versions: versions[0].route.variant.version
                     ..=versions[versions.len() - 1].route.variant.version,
-                held_by: holding.token,
+                held_by: held.holds.token(topic),
                 depth: number_of(holding.depth.for_limit(highest_limit)),
                 watermarks: array::from_fn(|lane| {
-                    self.is_open(topic, lane)
+                    held.holds
+                        .is_open(topic, lane)
                         .then(|| holding.watermarks[lane].at().unwrap_or_default())
                 }),
                 in_flight: Default::default(),
             });
         }
-        self.admission.in_flight.each_ordered(|id, row| {
+        claims.admission.in_flight.each_ordered(|id, row| {
             if let Some(n) = row.place.as_ref().and_then(|place| positions[place.topic]) {
                 members[n].in_flight[row.key.lane()].push(id);
             }
@@ -174,14 +192,21 @@ impl LaneHolder<'_> {
             bytes: room.bytes,
             token: Uuid::new_v4(),
             lease: run.setup.config.lease,
-            cutoff: self.cutoff,
+            cutoff: claims.cutoff,
             expects_few: self.groups[group].expects_few_from <= Instant::now(),
         }
     }
 
     /// Lets the topics claim separately after a failure.
-    fn separate(&mut self, topics: &[usize], lanes: &[usize], error: Error) -> Result<(), Error> {
-        let fault = self.connection.fault(&error);
+    fn separate(
+        &mut self,
+        held: &HeldLanes<'_>,
+        claims: &mut LaneClaims<'_>,
+        topics: &[usize],
+        lanes: &[usize],
+        error: Error,
+    ) -> Result<(), Error> {
+        let fault = held.connection.fault(&error);
         let may_recur = fault == Fault::Refused || (fault != Fault::Locked && error.is_timeout());
         let until = Instant::now()
             + if may_recur {
@@ -190,27 +215,33 @@ impl LaneHolder<'_> {
                 SUSPENSION
             };
         for &topic in topics {
-            self.topics[topic].merging = Merging::Suspended(until);
+            claims.topics[topic].merging = Merging::Suspended(until);
         }
-        if self.affects_all(&error) {
+        if held.connection.affects_all(&error) {
             return Err(error);
         }
         if fault != Fault::Locked {
             // The claim may have committed, and returned a row that can't be read.
-            for state in topics.iter().map(|topic| &self.ordered.topics[*topic]) {
+            for state in topics.iter().map(|topic| &claims.ordered.topics[*topic]) {
                 lanes
                     .iter()
                     .for_each(|lane| state.lanes.stop(*lane, Stop::Lost));
             }
-            if self.shared_failures.allow("failed claims of groups") {
+            if self.failures.allow("failed claims of groups") {
                 tracing::warn!("claiming each topic of an order group separately: {error}");
             }
         }
         Ok(())
     }
 
-    /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it in its own turn.
-    fn update_topics(&mut self, topics: &[usize], claim: &GroupClaim, found: &GroupRows) -> bool {
+    /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it with its own claims.
+    fn update_topics(
+        &mut self,
+        claims: &mut LaneClaims<'_>,
+        topics: &[usize],
+        claim: &GroupClaim,
+        found: &GroupRows,
+    ) -> bool {
         let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
         let mut totals = [0; LANES];
         for (n, it) in &found.rows {
@@ -220,10 +251,10 @@ impl LaneHolder<'_> {
             last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
         }
         let most = |of_lanes: &[usize]| *of_lanes.iter().max().unwrap_or(&0);
-        let mut needs_turn = !found.unreadable.is_empty();
+        let mut needs_round = !found.unreadable.is_empty();
         for (n, &topic) in topics.iter().enumerate() {
-            self.served(topic).limiter.demand.end_wait();
-            let holding = &mut self.topics[topic];
+            claims.served(topic).limiter.demand.end_wait();
+            let holding = &mut claims.topics[topic];
             holding.merging = match found.merged.contains(&n) {
                 _ if found.unreadable.contains(&n) => {
                     Merging::Suspended(Instant::now() + SUSPENSION)
@@ -232,7 +263,7 @@ impl LaneHolder<'_> {
                 false => Merging::LeftOut,
             };
             if holding.merging != Merging::Possible {
-                needs_turn |= holding.claimed_by == ClaimedBy::Merge;
+                needs_round |= holding.claimed_by == ClaimedBy::Merge;
                 continue;
             }
             holding.depth.claimed(
@@ -248,12 +279,13 @@ impl LaneHolder<'_> {
                 }
             }
         }
-        needs_turn
+        needs_round
     }
 
     /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but a lane's holder knows them.
     fn start_merged(
         &self,
+        claims: &LaneClaims<'_>,
         topics: &[usize],
         claim: &GroupClaim,
         found: GroupRows,
@@ -268,7 +300,7 @@ impl LaneHolder<'_> {
                     .iter()
                     .all(|n| claim.members[*n].watermarks[lane].is_some())
         });
-        let states = topics.iter().map(|topic| &self.ordered.topics[*topic]);
+        let states = topics.iter().map(|topic| &claims.ordered.topics[*topic]);
         let with_blocked_keys: Vec<_> = states.filter(|it| it.has_blocked_keys()).collect();
         let mut of_topics: Vec<_> = topics.iter().map(|_| Vec::new()).collect();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
@@ -282,7 +314,7 @@ impl LaneHolder<'_> {
             of_topics[n].push(leasing.row(topics[n], row, lease, proof));
         }
         for (&topic, rows) in topics.iter().zip(of_topics).filter(|it| !it.1.is_empty()) {
-            self.start(topic, rows, false);
+            claims.start(topic, rows, false);
         }
     }
 }

@@ -1,38 +1,43 @@
 //! Order groups: one order for each key across several topics. Each topic keeps its own lanes and its own queues of blocked keys.
 //!
 //! A topic outside an order group is claimed as a group of one. It needs neither places nor the gate.
+//!
+//! A relay holds the same lanes in all topics of a group. On Postgres, one claim merges them in due order. If that claim proves that a
+//! key's earlier messages are settled or in flight, the row waits only for those (`state/places.rs`). Any other row is checked in the
+//! table after its claim (`deliver/gate.rs`).
 
 mod claim;
-pub(in crate::relay) mod gate;
 mod members;
 mod merge;
-mod predecessors;
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{deliver::OrderedDeliveries, topic::Topic};
+use super::claim::LaneClaims;
 use crate::{
     relay::{
         scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
-        state::{
-            admission::Admission,
-            lanes::{GroupLoad, LaneStates},
-        },
+        state::lanes::{GroupLoad, LaneStates},
+        support::log_limit::LogLimiter,
     },
     row::lane::LANES,
 };
 
+#[derive(Default)]
+pub(super) struct GroupClaims {
+    /// Empty until the relay has recorded its topics in the database.
+    pub(super) groups: Vec<Group>,
+    failures: LogLimiter,
+}
+
 /// The topics of one order group that the relay serves for one subscriber.
 pub(super) struct Group {
     /// `None` for a lone topic.
-    name: Option<&'static str>,
+    pub(super) name: Option<&'static str>,
     subscriber: &'static str,
     /// Indexes in `Setup::ordered`. They are sorted by name, which is the order in which statements lock lanes.
     pub(super) members: Vec<usize>,
-    /// The earliest time for the next search for keys that wait for another topic.
-    next_search_at: Instant,
     /// See [`GroupClaim::expects_few`](crate::store::GroupClaim::expects_few).
     expects_few_from: Instant,
     load: Arc<GroupLoad>,
@@ -46,12 +51,8 @@ pub(super) struct Group {
 
 impl Group {
     /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
-    pub(super) fn all(
-        deliveries: &OrderedDeliveries,
-        admission: &Admission,
-        holdings: &mut [Topic],
-    ) -> Vec<Self> {
-        let run = &deliveries.deliveries.run;
+    pub(super) fn all(claims: &mut LaneClaims<'_>) -> Vec<Self> {
+        let run = claims.run;
         let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
         let mut topics: Vec<_> = (0..ordered.len()).collect();
         topics.sort_by_key(|topic| ordered[*topic].queue);
@@ -62,20 +63,19 @@ impl Group {
                 name.is_some() && (it.name, it.subscriber) == (name, queue.subscriber)
             });
             let index = known.unwrap_or(groups.len());
-            holdings[topic].group = index;
+            claims.topics[topic].group = index;
             if name.is_some() {
-                deliveries.topics[topic].group.get_or_init(|| index);
+                claims.ordered.topics[topic].group.get_or_init(|| index);
             }
             if known.is_none() {
                 groups.push(Self {
                     name,
                     subscriber: queue.subscriber,
                     members: Vec::new(),
-                    next_search_at: Instant::now(),
                     expects_few_from: Instant::now(),
                     load: Arc::new(GroupLoad {
                         lanes: LaneStates::default(),
-                        budget: admission.budgets[ordered[topic].first].sibling(),
+                        budget: claims.admission.budgets[ordered[topic].first].sibling(),
                     }),
                     prefetch: [LanePrefetch::new(Instant::now(), LANES); LANES],
                     full_since: [None; LANES],

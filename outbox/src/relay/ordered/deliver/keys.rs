@@ -24,7 +24,7 @@ use crate::{
 pub(crate) struct TopicState {
     keys: Mutex<Keys>,
     /// The index of its order group among those of the relay.
-    pub(super) group: OnceLock<usize>,
+    pub(in crate::relay::ordered) group: OnceLock<usize>,
     pub(crate) lanes: Arc<LaneStates>,
     pub(crate) gathered: Gathered,
 }
@@ -97,13 +97,13 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    pub(super) fn has_any(&self) -> bool {
+    pub(in crate::relay::ordered) fn has_any(&self) -> bool {
         self.is_busy || !self.keys.is_empty() || !self.suspects.is_empty()
     }
 }
 
 impl TopicState {
-    pub(super) fn new(lanes: &Arc<LaneStates>) -> Self {
+    pub(in crate::relay::ordered) fn new(lanes: &Arc<LaneStates>) -> Self {
         Self {
             keys: Mutex::default(),
             group: OnceLock::new(),
@@ -112,7 +112,7 @@ impl TopicState {
         }
     }
 
-    pub(super) fn group(&self) -> Option<usize> {
+    pub(in crate::relay::ordered) fn group(&self) -> Option<usize> {
         self.group.get().copied()
     }
 
@@ -191,11 +191,11 @@ impl TopicState {
         }
     }
 
-    pub(super) fn is_blocked(&self, key: LaneKey) -> bool {
+    pub(in crate::relay::ordered) fn is_blocked(&self, key: LaneKey) -> bool {
         self.keys().blocked.contains_key(&key)
     }
 
-    pub(super) fn has_blocked_keys(&self) -> bool {
+    pub(in crate::relay::ordered) fn has_blocked_keys(&self) -> bool {
         !self.keys().blocked.is_empty()
     }
 
@@ -205,7 +205,7 @@ impl TopicState {
     }
 
     /// The blocked keys whose first message is no dead letter.
-    pub(super) fn pending_keys(&self) -> Vec<LaneKey> {
+    pub(in crate::relay::ordered) fn pending_keys(&self) -> Vec<LaneKey> {
         let keys = self.keys();
         let pending = keys
             .blocked
@@ -214,16 +214,21 @@ impl TopicState {
         pending.map(|(key, _)| *key).collect()
     }
 
-    pub(super) fn add_behind_pause(&self, key: LaneKey, text: String, due_at: DbTime) {
+    pub(in crate::relay::ordered) fn add_behind_pause(
+        &self,
+        key: LaneKey,
+        text: String,
+        due_at: DbTime,
+    ) {
         self.keys().behind_pauses.insert(key, (text, due_at));
     }
 
-    pub(super) fn behind_pauses(&self) -> Vec<(String, DbTime)> {
+    pub(in crate::relay::ordered) fn behind_pauses(&self) -> Vec<(String, DbTime)> {
         self.keys().behind_pauses.values().cloned().collect()
     }
 
     /// Sets the keys that are not claimed. Any other key is checked by the gate again when it is due.
-    pub(super) fn set_behind_predecessors(&self, waiting: HashSet<LaneKey>) {
+    pub(in crate::relay::ordered) fn set_behind_predecessors(&self, waiting: HashSet<LaneKey>) {
         let keys = &mut *self.keys();
         let now = Instant::now();
         keys.behind_pauses
@@ -307,7 +312,12 @@ impl TopicState {
     }
 
     /// Counts up to `most` rows that wait for `row` in this relay. Also returns the latest due time among them and `row`.
-    pub(super) fn ahead(&self, key: LaneKey, row: &Claimed, most: usize) -> (usize, DbTime) {
+    pub(in crate::relay::ordered) fn ahead(
+        &self,
+        key: LaneKey,
+        row: &Claimed,
+        most: usize,
+    ) -> (usize, DbTime) {
         let keys = self.keys();
         let waiting = keys.waiting.get(&key).into_iter().flatten().take(most);
         // Different keys can have the same hash.
@@ -344,41 +354,41 @@ impl TopicState {
     }
 
     /// Ends the key's delivery. Its waiting rows count as lost.
-    pub(super) fn abandon(&self, key: LaneKey) {
+    pub(in crate::relay::ordered) fn abandon(&self, key: LaneKey) {
         self.keys().waiting.remove(&key);
     }
 
-    pub(super) fn leave_blocked(&self, key: LaneKey) {
+    pub(in crate::relay::ordered) fn leave_blocked(&self, key: LaneKey) {
         self.keys().left_blocked.insert(key);
     }
 
-    pub(super) fn add_suspect(&self, key: LaneKey) {
+    pub(in crate::relay::ordered) fn add_suspect(&self, key: LaneKey) {
         self.keys().suspects.insert(key);
     }
 
-    pub(super) fn note_postponed(&self) {
+    pub(in crate::relay::ordered) fn note_postponed(&self) {
         self.keys().has_postponed = true;
     }
 
-    pub(super) fn clear_suspect(&self, key: LaneKey, message: Uuid) {
+    pub(in crate::relay::ordered) fn clear_suspect(&self, key: LaneKey, message: Uuid) {
         self.keys().cleared.insert(key, message);
     }
 
-    pub(super) fn is_cleared(&self, key: LaneKey, message: Uuid) -> bool {
+    pub(in crate::relay::ordered) fn is_cleared(&self, key: LaneKey, message: Uuid) -> bool {
         self.keys().cleared.get(&key) == Some(&message)
     }
 
-    pub(super) fn remove_suspect(&self, key: LaneKey) {
+    pub(in crate::relay::ordered) fn remove_suspect(&self, key: LaneKey) {
         self.keys().suspects.remove(&key);
     }
 
     /// Whether a drain has nothing left to wait for in this topic.
-    pub(super) fn is_drained(&self) -> bool {
+    pub(in crate::relay::ordered) fn is_drained(&self) -> bool {
         self.is_empty() && !self.lanes.is_any_stopped() && !self.keys().has_postponed
     }
 
     /// Call this before a round. If nothing is in flight, the round will see all postponed keys.
-    pub(super) fn forget_postponed(&self) {
+    pub(in crate::relay::ordered) fn forget_postponed(&self) {
         let mut keys = self.keys();
         keys.has_postponed &= !self.is_empty();
     }

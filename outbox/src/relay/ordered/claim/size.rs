@@ -2,8 +2,9 @@
 
 use tokio::time::Instant;
 
-use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind};
+use super::{ClaimKind, LaneClaims};
 use crate::relay::{
+    ordered::{held_lanes::HeldLanes, readers::Readers},
     scheduler::{
         capacity::{LaneDemand, Room, SPARE},
         isolation::{Claimant, Request},
@@ -13,17 +14,18 @@ use crate::relay::{
     state::{admission::Admission, lanes::LaneStates, permits::Permit},
 };
 
-impl<'r> LaneHolder<'r> {
+impl<'r> LaneClaims<'r> {
     /// Returns the limits of a claim from these lanes, or from keys' queues in them, or `None` if the claim has to wait. A fan-out puts
     /// no rows in flight, so it needs neither capacity nor a permit.
     pub(super) fn room_for(
         &mut self,
+        held: &HeldLanes<'_>,
         topic: usize,
         lanes: &[usize],
         kind: ClaimKind,
     ) -> Option<(Room, Option<(Permit<'r>, Reservation)>)> {
         let (run, holding) = (self.run, &self.topics[topic]);
-        if holding.readers == Readers::Several {
+        if held.readers.of(topic) == Readers::Several {
             let (rows, per_lane) = (
                 holding.fan_out_limit,
                 vec![holding.fan_out_limit; lanes.len()],
@@ -76,9 +78,10 @@ impl<'r> LaneHolder<'r> {
         if room.per_lane.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
-            self.waits |= !is_idle;
+            self.pacing.waits |= !is_idle;
             self.admission.slots.wait_for_turn(&served.limiter);
-            self.is_held_back |= !served.availability.is_unavailable() || run.awaits_trial(served);
+            self.pacing.is_held_back |=
+                !served.availability.is_unavailable() || run.awaits_trial(served);
             return None;
         }
         Some((
@@ -127,14 +130,14 @@ impl<'r> LaneHolder<'r> {
 }
 
 /// What a topic, or a group that is claimed as one, has in flight.
-pub(super) struct Load<'l> {
-    pub(super) lanes: &'l LaneStates,
-    pub(super) budget: &'l QueueBudget,
+pub(in crate::relay::ordered) struct Load<'l> {
+    pub(in crate::relay::ordered) lanes: &'l LaneStates,
+    pub(in crate::relay::ordered) budget: &'l QueueBudget,
 }
 
 impl Load<'_> {
     /// Returns the prefetch of each of these lanes, and its unused part.
-    pub(super) fn prefetches(
+    pub(in crate::relay::ordered) fn prefetches(
         &self,
         admission: &Admission,
         prefetch: &mut [LanePrefetch],
@@ -159,7 +162,7 @@ impl Load<'_> {
     }
 
     /// Gives the idle lanes a few rows, because other messages of the group may be using the room while they wait for these.
-    pub(super) fn add_spare(&self, lanes: &[usize], room: &mut Room) {
+    pub(in crate::relay::ordered) fn add_spare(&self, lanes: &[usize], room: &mut Room) {
         for (lane, limit) in lanes.iter().zip(&mut room.per_lane) {
             if *limit == 0 && self.lanes.in_flight(*lane) == 0 {
                 (*limit, room.rows) = (SPARE, room.rows + SPARE);
@@ -168,7 +171,7 @@ impl Load<'_> {
     }
 
     /// Reserves the claim's bytes, and reduces its rows to those that are expected to fit.
-    pub(super) fn fit_budget(
+    pub(in crate::relay::ordered) fn fit_budget(
         &self,
         lanes: &[usize],
         has_room: bool,

@@ -23,13 +23,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::OrderedDeliveries;
 use crate::{
     Error,
     relay::{
         Mode,
         connection::{Connection, until_stopped, with_session},
         deliver::{Deliveries, leased::Leased},
-        ordered::deliver::OrderedDeliveries,
         scheduler::slots::Slots,
         setup::subscribed::GROUP_LIST_AGE,
         state::{context::RunContext, places::Places},
@@ -48,7 +48,7 @@ const LESS_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The shortest and the longest time for which a message blocks its key before it is checked again.
 const FIRST_BLOCK: Duration = Duration::from_secs(1);
-pub(super) const LONGEST_BLOCK: Duration = Duration::from_secs(5);
+pub(in crate::relay::ordered) const LONGEST_BLOCK: Duration = Duration::from_secs(5);
 
 /// Long enough for a poll to find that the key waits for a dead letter. The key is then no longer claimed.
 const UNTIL_LISTED: Duration = Duration::from_secs(4);
@@ -58,7 +58,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
 
 /// Upper limit on the keys of one statement.
-pub(super) const KEYS: usize = 500;
+pub(in crate::relay::ordered) const KEYS: usize = 500;
 
 /// Upper limit on the earlier messages that are remembered as stuck.
 const STUCK: usize = 100_000;

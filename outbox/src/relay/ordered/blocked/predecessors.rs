@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use tokio::time::Instant;
 
-use super::gate::{KEYS, LONGEST_BLOCK};
+use super::{BlockedKeys, REST};
 use crate::{
     Error,
     relay::{
-        connection::with_session,
-        ordered::{LaneHolder, listing::LISTING_TIME_SHARE},
+        connection::{Connection, with_session},
+        ordered::deliver::gate::{KEYS, LONGEST_BLOCK},
     },
     row::{lane::LaneKey, route::Queue},
     store::{DbTime, Session},
@@ -24,48 +24,50 @@ struct Pending {
     behind_pauses: Vec<(String, DbTime)>,
 }
 
-impl LaneHolder<'_> {
-    /// Updates which keys of each group are not claimed. It sends no statement for a group without blocked keys.
+impl BlockedKeys<'_> {
+    /// Updates which keys of an order group are not claimed. It sends no statement for a group without blocked keys.
     pub(in crate::relay::ordered) async fn find_waiting_predecessors(
         &mut self,
+        connection: &mut Connection,
+        group: usize,
+        members: &[usize],
     ) -> Result<(), Error> {
-        let run = self.run;
-        for group in 0..self.groups.len() {
-            let (members, began) = (&self.groups[group].members, Instant::now());
-            if self.groups[group].name.is_none() || began < self.groups[group].next_search_at {
-                continue;
+        let began = Instant::now();
+        if self
+            .next_search_at
+            .get(&group)
+            .is_some_and(|at| began < *at)
+        {
+            return Ok(());
+        }
+        let pending = members.iter().map(|it| Pending {
+            queue: self.setup.ordered[*it].queue,
+            keys: self.states[*it].pending_keys(),
+            behind_pauses: self.states[*it].behind_pauses(),
+        });
+        let pending: Vec<_> = pending.collect();
+        let mut found = Vec::new().into_iter();
+        let mut failure = None;
+        if pending.iter().any(|it| !it.keys.is_empty()) {
+            match with_session!(
+                connection,
+                "looking for a group's waiting keys",
+                |session| search(&mut *session, &pending)
+            ) {
+                Ok(keys) => found = keys.into_iter(),
+                Err(error) => failure = Some(error),
             }
-            let pending: Vec<_> = members
-                .iter()
-                .map(|it| Pending {
-                    queue: run.setup.ordered[*it].queue,
-                    keys: self.ordered.topics[*it].pending_keys(),
-                    behind_pauses: self.ordered.topics[*it].behind_pauses(),
-                })
-                .collect();
-            let (mut found, mut failure) = (Vec::new().into_iter(), None);
-            if pending.iter().any(|it| !it.keys.is_empty()) {
-                match with_session!(
-                    self.connection,
-                    "looking for a group's waiting keys",
-                    |session| search(&mut *session, &pending)
-                ) {
-                    Ok(keys) => found = keys.into_iter(),
-                    Err(error) => failure = Some(error),
-                }
-            }
-            for topic in members {
-                self.ordered.topics[*topic]
-                    .set_behind_predecessors(found.next().unwrap_or_default());
-            }
-            self.groups[group].next_search_at =
-                Instant::now() + LISTING_TIME_SHARE * began.elapsed();
-            match failure {
-                Some(error) if self.affects_all(&error) => return Err(error),
-                // The keys are claimed instead, and their checks report a lasting failure.
-                Some(error) => tracing::debug!("{error}"),
-                None => {}
-            }
+        }
+        for topic in members {
+            self.states[*topic].set_behind_predecessors(found.next().unwrap_or_default());
+        }
+        self.next_search_at
+            .insert(group, Instant::now() + REST * began.elapsed());
+        match failure {
+            Some(error) if connection.affects_all(&error) => return Err(error),
+            // The keys are claimed instead, and their checks report a lasting failure.
+            Some(error) => tracing::debug!("{error}"),
+            None => {}
         }
         Ok(())
     }

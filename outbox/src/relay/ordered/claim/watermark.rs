@@ -7,7 +7,7 @@ use crate::store::{DbTime, Snapshot};
 /// A message gets its position in the lane after its transaction has been assigned an id. So once every transaction with a lower id
 /// than a claim's has ended, no message can appear with a position before the time of that claim.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct LaneWatermark {
+pub(in crate::relay::ordered) struct LaneWatermark {
     at: Option<DbTime>,
     /// Every message published before this time has been committed or rolled back.
     complete: Option<DbTime>,
@@ -16,12 +16,12 @@ pub(super) struct LaneWatermark {
 }
 
 impl LaneWatermark {
-    pub(super) fn at(&self) -> Option<DbTime> {
+    pub(in crate::relay::ordered) fn at(&self) -> Option<DbTime> {
         self.at
     }
 
     /// Advances the watermark after a claim that started at it. `last` is the position of the last claimed row.
-    pub(super) fn claimed(&mut self, last: DbTime, snapshot: Snapshot) {
+    pub(in crate::relay::ordered) fn claimed(&mut self, last: DbTime, snapshot: Snapshot) {
         if let Some((time, number)) = self.next
             && snapshot.oldest >= number
         {

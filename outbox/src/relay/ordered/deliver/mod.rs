@@ -3,13 +3,18 @@
 //! A message that fails becomes the head of its key's queue in the table. The key's other in-flight messages are moved into the
 //! queue behind it. See [`lane`](crate::row::lane).
 
+mod batches;
+pub(crate) mod gate;
+pub(crate) mod keys;
+pub(super) mod start;
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{
+use self::{
     batches::joined,
-    group::gate::{Cleared, Gate},
+    gate::{Cleared, Gate},
     keys::{Blocked, InOrder, TopicState},
 };
 use crate::{
@@ -69,7 +74,7 @@ pub(in crate::relay) fn spawn_one(
     topic: usize,
     row: crate::store::OrderedRow,
 ) {
-    let rows = super::start::lease_all(ordered, topic, vec![row], 1, Instant::now());
+    let rows = start::lease_all(ordered, topic, vec![row], 1, Instant::now());
     for (key, first) in ordered.topics[topic].add(rows, false) {
         ordered
             .deliveries

@@ -4,10 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{LaneHolder, fan_out::Readers, topic::Lane};
+use super::LaneClaims;
 use crate::{
     Error,
-    relay::{Mode, connection::with_session, task::polling::Step},
+    relay::{
+        Mode,
+        connection::with_session,
+        ordered::{held_lanes::HeldLanes, holds::topic::Lane, readers::Readers},
+        task::polling::Step,
+    },
     row::lane::LANES,
     store::{DbTime, LaneProbe},
 };
@@ -18,12 +23,16 @@ const SPREAD_BATCH: u32 = 1_000;
 /// How long to wait while another relay is assigning lanes. No later row can be claimed until it has finished.
 const SPREAD_BY_OTHERS: Duration = Duration::from_millis(50);
 
-impl LaneHolder<'_> {
+impl LaneClaims<'_> {
     /// Updates the topic's list of lanes that have due rows.
-    pub(super) async fn probe(&mut self, topic: usize) -> Result<Step, Error> {
+    pub(super) async fn probe(
+        &mut self,
+        held: &mut HeldLanes<'_>,
+        topic: usize,
+    ) -> Result<Step, Error> {
         let ordered = &self.run.setup.ordered[topic];
-        let (lanes, cutoff, asked_at) = (self.held_lanes(topic), self.cutoff, Instant::now());
-        let probe = with_session!(self.connection, "looking for due messages", |session| {
+        let (lanes, cutoff, asked_at) = (self.held_lanes(held, topic), self.cutoff, Instant::now());
+        let probe = with_session!(held.connection, "looking for due messages", |session| {
             session.probe_lanes(ordered.queue, &lanes, cutoff)
         })?;
         let served = &self.run.setup.served[ordered.first];
@@ -31,12 +40,12 @@ impl LaneHolder<'_> {
         served
             .availability
             .follow(outage.map(|until| until.since(probe.now)), asked_at);
-        if probe.has_subscribers && self.topics[topic].readers == Readers::One {
-            self.check_subscribers(&[topic]).await?;
+        if probe.has_subscribers && held.readers.of(topic) == Readers::One {
+            held.check_subscribers(&[topic]).await?;
         }
         let holding = &mut self.topics[topic];
         // A fan-out continues while the topic is paused.
-        let fans_out = holding.readers == Readers::Several;
+        let fans_out = held.readers.of(topic) == Readers::Several;
         holding.is_paused = !fans_out && (probe.is_paused || probe.has_subscribers);
         (holding.due, holding.probed_at) = (Vec::new(), Instant::now());
         if holding.is_paused {
@@ -53,7 +62,9 @@ impl LaneHolder<'_> {
         }
         // No claim would end the backoff of a lane that has nothing left.
         holding.backoffs.retain(|(lane, key)| {
-            key.is_some() || holding.lanes[*lane] != Lane::Held || holding.due.contains(lane)
+            key.is_some()
+                || held.holds.lanes(topic)[*lane] != Lane::Held
+                || holding.due.contains(lane)
         });
         // Start with a different lane each time.
         let first = (holding.first + 1) % LANES;
@@ -80,19 +91,24 @@ impl LaneHolder<'_> {
         }
         let later = times().chain(begins).filter(|at| *at > probe.now).min();
         let round = Step::Idle(later.map(|at| at.since(probe.now)));
-        Ok(round.and(self.spread(topic, &probe).await?))
+        Ok(round.and(self.spread(held, topic, &probe).await?))
     }
 
     /// Assigns lanes to due rows that have none. Any relay that holds a lane does this, because its claims stop at such a row.
-    async fn spread(&mut self, topic: usize, probe: &LaneProbe) -> Result<Step, Error> {
+    async fn spread(
+        &mut self,
+        held: &mut HeldLanes<'_>,
+        topic: usize,
+        probe: &LaneProbe,
+    ) -> Result<Step, Error> {
         if probe.unsorted.is_none_or(|at| at > probe.now) {
             return Ok(Step::Idle(probe.unsorted.map(|at| at.since(probe.now))));
         }
         let queue = self.run.setup.ordered[topic].queue;
-        let moved = with_session!(self.connection, "moving messages into lanes", |session| {
+        let moved = with_session!(held.connection, "moving messages into lanes", |session| {
             session.spread(queue, SPREAD_BATCH)
         })?;
-        self.is_held_back |= moved == 0;
+        self.pacing.is_held_back |= moved == 0;
         Ok(match moved {
             0 => Step::Idle(Some(SPREAD_BY_OTHERS)),
             _ => Step::Again,
@@ -102,11 +118,11 @@ impl LaneHolder<'_> {
     /// Returns the lanes that the relay holds, each with the time from which the probe scans it. In-flight rows also look due to the
     /// probe, and only the claim filters them out. So if the handler has a `linger`, the scan starts after the last in-flight row, and
     /// only newer rows count.
-    fn held_lanes(&mut self, topic: usize) -> Vec<(usize, Option<DbTime>)> {
+    fn held_lanes(&mut self, held: &HeldLanes<'_>, topic: usize) -> Vec<(usize, Option<DbTime>)> {
         const TICK: Duration = Duration::from_micros(1);
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
         let holding = &mut self.topics[topic];
-        let is_whole = holding.rewind_after(self.poll);
+        let is_whole = holding.rewind_after(held.holds.poll);
         let from = match served.linger.is_zero() || is_whole {
             true => holding.watermarks.map(|watermark| watermark.at()),
             false => {
@@ -114,7 +130,7 @@ impl LaneHolder<'_> {
                 last.map(|last| last.map(|at| at.plus(TICK)))
             }
         };
-        let held = (0..LANES).filter(|number| holding.lanes[*number] == Lane::Held);
+        let held = (0..LANES).filter(|number| held.holds.lanes(topic)[*number] == Lane::Held);
         held.map(|number| (number, from[number])).collect()
     }
 }

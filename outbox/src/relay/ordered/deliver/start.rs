@@ -4,40 +4,35 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{
-    LaneHolder,
-    deliver::{KeyDelivery, OrderedDeliveries},
-    keys::InOrder,
-};
+use super::{OrderedDeliveries, keys::InOrder};
 use crate::{
     handler::lease::Lease,
     lifecycle::Reclaim,
     relay::{
         deliver::leased::Leased,
-        state::{activity::Task, lanes::GroupLoad, places::Proof},
-        status::counts::add,
+        state::{lanes::GroupLoad, places::Proof},
     },
     row::lane::LaneKey,
     store::OrderedRow,
 };
 
 /// What the rows of one claim have in common.
-pub(super) struct Leasing<'c> {
-    pub(super) ordered: &'c OrderedDeliveries,
-    pub(super) filling: usize,
-    pub(super) claimed_at: Instant,
-    pub(super) group: Option<&'c Arc<GroupLoad>>,
+pub(in crate::relay::ordered) struct Leasing<'c> {
+    pub(in crate::relay::ordered) ordered: &'c OrderedDeliveries,
+    pub(in crate::relay::ordered) filling: usize,
+    pub(in crate::relay::ordered) claimed_at: Instant,
+    pub(in crate::relay::ordered) group: Option<&'c Arc<GroupLoad>>,
 }
 
 impl Leasing<'_> {
-    pub(super) fn leases(&self, rows: usize) -> impl Iterator<Item = Lease> {
+    pub(in crate::relay::ordered) fn leases(&self, rows: usize) -> impl Iterator<Item = Lease> {
         Lease::of_claim(
             rows,
             self.claimed_at + self.ordered.deliveries.run.setup.config.lease,
         )
     }
 
-    pub(super) fn row(
+    pub(in crate::relay::ordered) fn row(
         &self,
         topic: usize,
         found: OrderedRow,
@@ -85,7 +80,7 @@ impl Leasing<'_> {
 }
 
 /// Puts the rows of one topic's claim in flight.
-pub(super) fn lease_all(
+pub(in crate::relay::ordered) fn lease_all(
     ordered: &OrderedDeliveries,
     topic: usize,
     rows: Vec<OrderedRow>,
@@ -101,29 +96,4 @@ pub(super) fn lease_all(
     let rows = leasing.leases(rows.len()).zip(rows);
     rows.map(|(lease, row)| leasing.row(topic, row, lease, None))
         .collect()
-}
-
-impl LaneHolder<'_> {
-    pub(super) fn count_claim(&self, rows: usize) {
-        if rows > 0 {
-            add(&self.run.counters.claimed, rows);
-            self.run.activity.claimed(Task::HoldingLanes);
-            self.run.note_claim_size(rows);
-        }
-    }
-
-    /// Queues each row behind those of its key, and starts the keys that were idle.
-    pub(super) fn start(&self, topic: usize, rows: Vec<(LaneKey, InOrder)>, from_queue: bool) {
-        let first = self.ordered.topics[topic].add(rows, from_queue).into_iter();
-        self.keys.add(
-            first
-                .map(|(key, first)| KeyDelivery {
-                    ordered: Arc::clone(self.ordered),
-                    topic,
-                    key,
-                    first,
-                })
-                .collect::<Vec<_>>(),
-        );
-    }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use tokio::{sync::oneshot, time::Instant};
 
-use super::deliver::OrderedDeliveries;
+use super::OrderedDeliveries;
 use crate::{
     relay::{
         deliver::{call, leased::Leased, rows::Joining},

@@ -2,10 +2,14 @@
 
 use std::{collections::BTreeSet, mem::take};
 
-use super::{LaneHolder, fan_out::Readers, fetch::Claimed, topic::Lane};
+use super::{Claimed, LaneClaims};
 use crate::{
     Error,
-    relay::{connection::with_session, status::health::Operation},
+    relay::{
+        connection::with_session,
+        ordered::{held_lanes::HeldLanes, holds::topic::Lane, readers::Readers},
+        status::health::Operation,
+    },
     row::lane::{LANES, LaneKey},
 };
 
@@ -14,7 +18,7 @@ type Place = (usize, Option<LaneKey>);
 
 /// An empty claim is common, so a place is examined only if its claims stay empty from one poll to the next.
 #[derive(Default)]
-pub(super) struct Stalls {
+pub(in crate::relay::ordered) struct Stalls {
     /// The places whose claims have been empty since the last poll, and in the period before it.
     empty: [BTreeSet<Place>; 2],
     confirmed: BTreeSet<Place>,
@@ -22,7 +26,7 @@ pub(super) struct Stalls {
 
 impl Stalls {
     /// Makes the next check examine the places that have had just one empty claim.
-    pub(super) fn skip_waiting(&mut self) {
+    pub(in crate::relay::ordered) fn skip_waiting(&mut self) {
         self.empty[1] = self.empty[0].clone();
     }
 
@@ -39,9 +43,13 @@ impl Stalls {
     }
 }
 
-impl LaneHolder<'_> {
+impl LaneClaims<'_> {
     /// Reports the topic's stalls to the relay's health, and lets their lanes move to a relay that reads the version.
-    pub(super) async fn check_stalls(&mut self, topic: usize) -> Result<(), Error> {
+    pub(in crate::relay::ordered) async fn check_stalls(
+        &mut self,
+        held: &mut HeldLanes<'_>,
+        topic: usize,
+    ) -> Result<(), Error> {
         let (run, holding) = (self.run, &mut self.topics[topic]);
         let (ordered, states) = (&run.setup.ordered[topic], &self.ordered.topics[topic].lanes);
         let Stalls {
@@ -54,20 +62,20 @@ impl LaneHolder<'_> {
             .copied()
             .collect();
         holding.stalls.empty[1] = recent;
-        let is_claiming = !holding.is_paused && holding.readers == Readers::One;
+        let is_claiming = !holding.is_paused && held.readers.of(topic) == Readers::One;
         // One place of each lane is enough, however many of its keys are blocked.
         let mut is_examined = [false; LANES];
         places.retain(|&(lane, key)| {
             let is_idle = key.is_some() || states.in_flight(lane) == 0;
             is_claiming
                 && is_idle
-                && holding.lanes[lane] == Lane::Held
+                && held.holds.lanes(topic)[lane] == Lane::Held
                 && !std::mem::replace(&mut is_examined[lane], true)
         });
         let mut result = Ok(());
         for (lane, key) in places {
             let versions =
-                with_session!(self.connection, "looking for unread versions", |session| {
+                with_session!(held.connection, "looking for unread versions", |session| {
                     session.waiting_versions(ordered.queue, lane, key)
                 })?;
             if let Some(version) = versions

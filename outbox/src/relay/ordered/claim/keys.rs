@@ -1,35 +1,35 @@
-//! Claims from the queues of blocked keys. The keys take turns with each other and with the lanes, so that neither many failing keys
-//! nor a long backlog can keep the other from being delivered.
-
-use std::collections::hash_map::Entry;
+//! Claims from the queues of blocked keys. The keys rotate, and alternate with the lanes, so that neither many failing keys nor a long
+//! backlog can keep the other from being delivered.
 
 use tokio::time::Instant;
 
-use super::{
-    LaneHolder,
-    fan_out::Readers,
-    fetch::{ClaimKind, number_of},
-};
+use super::{ClaimKind, LaneClaims, number_of};
 use crate::{
     Error,
-    relay::{scheduler::capacity::Room, task::polling::Step},
+    relay::{
+        ordered::{held_lanes::HeldLanes, readers::Readers},
+        scheduler::capacity::Room,
+        task::polling::Step,
+    },
     row::lane::{LANES, LaneKey},
     store::Scan,
 };
 
-impl LaneHolder<'_> {
+impl LaneClaims<'_> {
     /// Claims from the next few of these due keys.
     pub(super) async fn claim_blocked(
         &mut self,
+        held: &mut HeldLanes<'_>,
         topic: usize,
         mut keys: Vec<LaneKey>,
         kind: ClaimKind,
     ) -> Result<Step, Error> {
         let holding = &self.topics[topic];
-        keys.retain(|key| self.is_open(topic, key.lane()));
-        keys.sort_by_key(|key| (Some(*key) <= holding.last_key, *key));
+        keys.retain(|key| held.holds.is_open(topic, key.lane()));
+        held.blocked.topics[topic].sort(&mut keys);
         // A fan-out does not report its rows by key.
-        let at_once = match holding.readers == Readers::Several || kind == ClaimKind::Suspect {
+        let at_once = match held.readers.of(topic) == Readers::Several || kind == ClaimKind::Suspect
+        {
             true => 1,
             false => 2 * self.run.setup.store.lanes_at_once().max(2),
         };
@@ -42,8 +42,8 @@ impl LaneHolder<'_> {
             if self.run.stop.is_cancelled() {
                 break;
             }
-            self.renew_lanes().await?;
-            if self.claim_keys(topic, &keys, kind).await? {
+            held.renew().await?;
+            if self.claim_keys(held, topic, &keys, kind).await? {
                 return Ok(Step::Again);
             }
         }
@@ -53,6 +53,7 @@ impl LaneHolder<'_> {
     /// Claims from the queues of as many of these keys as there is room for. Returns whether that changed anything.
     async fn claim_keys(
         &mut self,
+        held: &mut HeldLanes<'_>,
         topic: usize,
         keys: &[LaneKey],
         kind: ClaimKind,
@@ -60,32 +61,27 @@ impl LaneHolder<'_> {
         let mut lanes: Vec<_> = keys.iter().map(|key| key.lane()).collect();
         lanes.sort();
         lanes.dedup();
-        let Some((room, _permit)) = self.room_for(topic, &lanes, kind) else {
+        let Some((room, _permit)) = self.room_for(held, topic, &lanes, kind) else {
             return Ok(false);
         };
         let scans = scans(keys, &lanes, &room);
         let asked: Vec<_> = scans.iter().filter_map(|scan| scan.blocked_key).collect();
-        let holding = &mut self.topics[topic];
-        holding.last_key = asked.last().copied();
+        held.blocked.topics[topic].asked(&asked);
         if kind == ClaimKind::Suspect {
             self.ordered.topics[topic].remove_suspect(keys[0]);
         }
-        let Some(claimed) = self.claim(topic, scans, &room, kind).await? else {
+        let Some(claimed) = self.claim(held, topic, scans, &room, kind).await? else {
             return Ok(true);
         };
-        let holding = &mut self.topics[topic];
+        let blocked = &mut held.blocked.topics[topic];
         let mut has_changed = kind == ClaimKind::Suspect;
         for key in asked {
             if claimed.keys.contains(&key) {
-                holding.empty_claims.remove(&key);
-                (holding.lanes_go_first, has_changed) = (true, true);
-            } else if !claimed.is_cut
-                && let Entry::Vacant(empty_claims) = holding.empty_claims.entry(key)
-            {
-                // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which. That listing
-                // ignores which versions this relay reads, so a key can also be listed and still have nothing to claim.
-                empty_claims.insert(Instant::now());
-                (holding.needs_listing, has_changed) = (true, true);
+                blocked.had_rows(key);
+                self.topics[topic].lanes_go_first = true;
+                has_changed = true;
+            } else if !claimed.is_cut {
+                has_changed |= blocked.had_no_rows(key);
             }
         }
         Ok(has_changed)

@@ -1,0 +1,186 @@
+//! Knows which keys are blocked, and which of them to claim from next.
+//!
+//! The deliveries block keys as their messages fail. Other relays and operators change them too, so they are also listed from the table.
+
+mod predecessors;
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use super::deliver::keys::{Blocked, TopicState};
+use crate::{
+    Error,
+    relay::{
+        connection::{Connection, with_session},
+        setup::Setup,
+        state::in_flight::InFlight,
+        status::health::Operation,
+    },
+    row::lane::LaneKey,
+};
+
+/// After a search of the table, the next routine one waits this many times as long as it took.
+const REST: u32 = 10;
+
+pub(super) struct BlockedKeys<'r> {
+    setup: &'r Setup,
+    in_flight: &'r InFlight,
+    /// The blocked keys themselves, which the deliveries share.
+    states: &'r [TopicState],
+    pub(super) topics: Vec<TopicKeys>,
+    /// For each order group, the earliest time for the next search for keys that wait for another topic.
+    next_search_at: HashMap<usize, Instant>,
+}
+
+/// When to list the blocked keys of one topic, and in which order to claim from them.
+#[derive(Debug, Default)]
+pub(super) struct TopicKeys {
+    /// False if the keys have to be listed before the next claim.
+    is_listed: bool,
+    /// The earliest time for the next routine listing.
+    next_listing_at: Option<Instant>,
+    /// The keys that were listed as due, but whose queues returned no rows to a claim.
+    empty_claims: HashMap<LaneKey, Instant>,
+    /// The last key of the last claim.
+    last_key: Option<LaneKey>,
+}
+
+impl<'r> BlockedKeys<'r> {
+    pub(super) fn new(setup: &'r Setup, in_flight: &'r InFlight, states: &'r [TopicState]) -> Self {
+        Self {
+            setup,
+            in_flight,
+            states,
+            topics: states.iter().map(|_| TopicKeys::default()).collect(),
+            next_search_at: HashMap::new(),
+        }
+    }
+
+    /// Reads the blocked keys of these topics from the table. `is_ours` says whether the relay holds a lane.
+    pub(super) async fn list(
+        &mut self,
+        connection: &mut Connection,
+        topics: &[usize],
+        is_ours: impl Fn(usize, usize) -> bool,
+    ) -> Result<(), Error> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        // The result is authoritative only for keys that had no rows in flight before the query.
+        let busy: Vec<_> = topics
+            .iter()
+            .map(|it| self.states[*it].busy(self.in_flight))
+            .collect();
+        let queues: Vec<_> = topics
+            .iter()
+            .map(|it| self.setup.ordered[*it].queue)
+            .collect();
+        let listed = with_session!(connection, "listing blocked keys", |session| session
+            .blocked_keys(&queues))?;
+        let mut found = vec![HashMap::new(); topics.len()];
+        for it in listed {
+            if is_ours(topics[it.queue], it.key.lane()) {
+                let until = began.checked_add(it.wait).filter(|_| !it.is_dead);
+                found[it.queue].insert(it.key, until.map_or(Blocked::ByDeadLetter, Blocked::Until));
+            }
+        }
+        let next_at = Instant::now() + REST * began.elapsed();
+        for (n, &topic) in topics.iter().enumerate() {
+            self.states[topic].found(&found[n], |key| !busy[n].contains(key));
+            self.topics[topic].is_listed = true;
+            self.topics[topic].next_listing_at = Some(next_at);
+            let name = self.setup.ordered[topic].name;
+            let dead = found[n]
+                .values()
+                .filter(|blocked| **blocked == Blocked::ByDeadLetter);
+            let blocked = match dead.count() {
+                0 => Ok(()),
+                keys => Err(format!(
+                    "dead letters block {keys} of its keys; `{} keys {name}` lists them",
+                    self.setup.command()
+                )),
+            };
+            self.setup
+                .health_state
+                .note(Operation::DeliveringAllKeys(name), blocked);
+        }
+        Ok(())
+    }
+}
+
+impl TopicKeys {
+    pub(super) fn needs_listing(&self) -> bool {
+        !self.is_listed
+    }
+
+    pub(super) fn require_listing(&mut self) {
+        self.is_listed = false;
+    }
+
+    /// With many blocked keys the listing is slow and delays other keys, so it runs less often.
+    pub(super) fn may_list_again(&self) -> bool {
+        self.next_listing_at.is_none_or(|at| at <= Instant::now())
+    }
+
+    /// Puts those keys first that the last claim has not reached.
+    pub(super) fn sort(&self, keys: &mut [LaneKey]) {
+        keys.sort_by_key(|key| (Some(*key) <= self.last_key, *key));
+    }
+
+    /// Records that a claim asks for these keys.
+    pub(super) fn asked(&mut self, keys: &[LaneKey]) {
+        self.last_key = keys.last().copied();
+    }
+
+    pub(super) fn had_rows(&mut self, key: LaneKey) {
+        self.empty_claims.remove(&key);
+    }
+
+    /// Records that a due key has returned no rows, and returns whether that is news.
+    pub(super) fn had_no_rows(&mut self, key: LaneKey) -> bool {
+        let Entry::Vacant(empty_claim) = self.empty_claims.entry(key) else {
+            return false;
+        };
+        // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which. That listing
+        // ignores which versions this relay reads, so a key can also be listed and still have nothing to claim.
+        empty_claim.insert(Instant::now());
+        self.require_listing();
+        true
+    }
+
+    /// Lets older empty claims cause a listing again.
+    pub(super) fn forget_empty_claims(&mut self, age: Duration) {
+        self.empty_claims.retain(|_, at| at.elapsed() < age);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_claim_continues_after_the_keys_of_the_last_one() {
+        let mut topic = TopicKeys::default();
+        let mut keys = ["a", "b", "c"].map(|key| LaneKey::of(Some(key)));
+        topic.sort(&mut keys);
+        let [first, second, third] = keys;
+        topic.asked(&[first, second]);
+        topic.sort(&mut keys);
+        assert_eq!(keys, [third, first, second]);
+    }
+
+    #[test]
+    fn a_key_whose_claims_stay_empty_causes_only_one_listing() {
+        let mut topic = TopicKeys::default();
+        let key = LaneKey::of(Some("a"));
+        assert!(topic.had_no_rows(key));
+        assert!(!topic.had_no_rows(key));
+        topic.had_rows(key);
+        assert!(topic.had_no_rows(key));
+    }
+}

@@ -1,0 +1,93 @@
+//! Restores lanes that were acquired, and restarts those whose state is uncertain.
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{Holds, TopicLane, topic::Lane};
+use crate::{
+    Error,
+    relay::{
+        connection::{Connection, with_session},
+        state::lanes::Stop,
+        task::polling::Step,
+    },
+    row::lane::LANES,
+    store::{Fault, Restorer},
+};
+
+impl Holds<'_> {
+    /// Restarts all lanes of a topic. The new token fences off a claim that may still be on its way to the database.
+    pub(in crate::relay::ordered) fn restart(&mut self, topic: usize) {
+        self.topics[topic].token = Uuid::new_v4();
+        (0..LANES).for_each(|lane| self.in_flight.lanes(topic).stop(lane, Stop::Lost));
+    }
+
+    /// Resumes a stopped lane if it has no rows in flight, and returns why it was stopped. After a loss, it has to be restored first.
+    pub(in crate::relay::ordered) fn resume(&mut self, topic: usize, lane: usize) -> Option<Stop> {
+        let stop = self.in_flight.lanes(topic).resume(lane)?;
+        let state = &mut self.topics[topic].lanes[lane];
+        if stop == Stop::Lost && state.is_ours() {
+            *state = Lane::Taken(Instant::now());
+        }
+        Some(stop)
+    }
+
+    /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
+    /// Adds each lane that a statement has changed to `changed`, even if a later statement fails.
+    pub(in crate::relay::ordered) async fn restore(
+        &mut self,
+        connection: &mut Connection,
+        topics: &[usize],
+        changed: &mut Vec<TopicLane>,
+    ) -> Result<Step, Error> {
+        let (mut step, mut due, now) = (Step::Idle(None), Vec::new(), Instant::now());
+        for &topic in topics {
+            for (lane, state) in self.topics[topic].lanes.iter().enumerate() {
+                match *state {
+                    Lane::Taken(_) if self.in_flight.lanes(topic).stopped(lane).is_some() => {}
+                    Lane::Taken(from) if from > now => step = step.and(Step::until(from)),
+                    Lane::Taken(_) => due.push((topic, lane)),
+                    _ => {}
+                }
+            }
+        }
+        if due.is_empty() {
+            return Ok(step);
+        }
+        let ids = self.ids(&due);
+        let by: Vec<_> = due
+            .iter()
+            .map(|&(topic, lane)| Restorer {
+                token: self.topics[topic].token,
+                before: self.topics[topic].restored_with[lane],
+            })
+            .collect();
+        let mut together = Vec::new();
+        if due.len() > 1 {
+            match with_session!(connection, "restoring lanes", |session| session
+                .restore_lanes(&ids, &by))
+            {
+                // A locked row must delay only its own lane.
+                Err(error) if topics.len() == 1 && connection.fault(&error) == Fault::Locked => {}
+                restored => together = restored?,
+            }
+        }
+        for (n, (topic, lane)) in due.into_iter().enumerate() {
+            let restored = match together.get(n) {
+                Some(restored) => *restored,
+                None => {
+                    // With a distant database, this loop can take longer than a hold lasts.
+                    self.renew(connection).await?;
+                    if !self.topics[topic].lanes[lane].is_ours() {
+                        continue;
+                    }
+                    with_session!(connection, "restoring a lane", |session| session
+                        .restore_lane(ids[n].0, lane, by[n]))?
+                }
+            };
+            self.topics[topic].restored(lane, restored);
+            changed.push((topic, lane));
+        }
+        Ok(Step::Again)
+    }
+}
