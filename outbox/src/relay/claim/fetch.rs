@@ -12,7 +12,7 @@ use crate::{
         Mode,
         connection::with_session,
         scheduler::{
-            capacity::{MIN_SHARE, Room},
+            claim_size::{RouteClaim, SMALLEST_PART, claim_size},
             isolation::Claimant,
             memory::Reservation,
             round_robin::Found,
@@ -177,7 +177,7 @@ impl Claimer<'_> {
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim(&claim))?;
         let claimed = self.accept_due(route, rows, filling, &claim, sent);
-        if claimed < MIN_SHARE {
+        if claimed < SMALLEST_PART {
             // An immediate second claim would take the CPU from these handlers, and a caller may be waiting for them.
             tokio::task::yield_now().await;
         }
@@ -234,33 +234,35 @@ impl Claimer<'_> {
     pub(super) async fn reclaim(
         &mut self,
         route: usize,
-        room: &Room,
+        inputs: &RouteClaim,
         alone: bool,
     ) -> Result<usize, Error> {
         if self.admission.in_flight.renews_late.load(Ordering::Relaxed) {
             // Renewals are overdue, so the relay would reclaim rows that its own handlers are still running.
             return Ok(0);
         }
-        let (filling, rows) = (room.filling, room.rows.min(self.max_rows));
-        let (claim, _reserved) = self.request(route, rows, 1);
+        let (claim, _reserved) = self.request(route, inputs);
         let retry = self.run.setup.served[route].retry;
         let sent = Instant::now();
         let reclaimed = with_session!(self.connection, "reclaiming expired messages", |session| {
             session.reclaim(&claim, &retry, alone)
         })?;
-        Ok(self.accept(route, reclaimed, filling, &claim, sent))
+        Ok(self.accept(route, reclaimed, inputs.prefetch, &claim, sent))
     }
 
-    /// Prepares one of `claims` claims that begin together, and reserves its bytes.
-    pub(super) fn request(
-        &self,
-        route: usize,
-        limit: usize,
-        claims: usize,
-    ) -> (Claim, Reservation) {
+    /// Reserves the bytes of one claim, and prepares it.
+    pub(super) fn request(&self, route: usize, inputs: &RouteClaim) -> (Claim, Reservation) {
+        let claims = inputs.statements * inputs.routes_in_statement;
         let reserved = self.admission.budgets[route].reserve(claims);
-        let limit = limit.min(reserved.rows);
-        let claim = Claim {
+        let limit = claim_size(&RouteClaim {
+            rows_in_budget: reserved.rows,
+            ..*inputs
+        });
+        (self.claim_of(route, limit, &reserved), reserved)
+    }
+
+    pub(super) fn claim_of(&self, route: usize, limit: usize, reserved: &Reservation) -> Claim {
+        Claim {
             bytes: reserved.bytes,
             route: self.run.setup.routes[route],
             limit: u32::try_from(limit).unwrap_or(u32::MAX).max(1),
@@ -273,8 +275,7 @@ impl Claimer<'_> {
                 .backlogs
                 .gives_way(route, limit, self.run.setup.config.lease),
             is_unprobed: self.unprobed.is_current,
-        };
-        (claim, reserved)
+        }
     }
 
     /// Starts delivering the reclaimed rows, and reports the rows that were dead-lettered instead.

@@ -5,7 +5,7 @@ use crate::relay::state::admission::Admission;
 /// Waits until the limits of one of these routes allow another row to start.
 pub(crate) async fn freed(admission: &Admission, held_back: &[usize]) {
     let routes = || held_back.iter().copied();
-    let held_back = || routes().all(|route| admission.allowance(route) == 0);
+    let held_back = || routes().all(|route| !admission.wants_rows(route));
     while let ended = admission.slots.next_end()
         && held_back()
     {

@@ -23,7 +23,7 @@ use super::{
     scheduler::{
         backlogs::Backlogs,
         backoff::random,
-        capacity::{CLAIM_BATCH, Room},
+        claim_size::{CLAIM_BATCH, HandlerLoad, RouteClaim},
         cooldown::{Cooldown, claim_cooldown},
         isolation::{Claimant, Request},
         prefetch::{AdaptivePrefetch, TARGET_BUFFER},
@@ -221,27 +221,34 @@ impl Claimer<'_> {
             .has_room(in_flight.unordered(), is_idle)
     }
 
+    /// Gathers the inputs of [`claim_size`](crate::relay::scheduler::claim_size::claim_size) for a claim in one statement of its own.
     /// Due routes divide the free capacity among themselves, but a reclaim may use all of it.
-    fn room(&mut self, found: Found, allowance: usize, due_routes: usize) -> Room {
-        let (capacity, limiter) = (
-            self.admission.in_flight.capacity(),
-            &self.run.setup.served[found.route()].limiter,
-        );
-        let (filling, routes) = match (found, self.prefetch.get_mut(found.route())) {
-            (Found::Expired(_), _) => (capacity.size, 1),
-            (Found::Due(_), None) => (capacity.size, due_routes),
+    fn inputs(&mut self, found: Found, handler: HandlerLoad, due_routes: usize) -> RouteClaim {
+        let capacity = self.admission.in_flight.capacity();
+        let limiter = &self.run.setup.served[found.route()].limiter;
+        let prefetch = match (found, self.prefetch.get_mut(found.route())) {
             (Found::Due(_), Some(prefetch)) => {
                 let rows = prefetch.rows(limiter.done(), Instant::now());
                 limiter.follow(prefetch.pace());
-                (limiter.filling(rows), due_routes)
+                limiter.filling(rows)
             }
+            _ => capacity.size,
         };
-        capacity.for_route(
-            filling,
-            self.admission.in_flight.unordered(),
-            routes,
-            allowance,
-        )
+        RouteClaim {
+            handler,
+            capacity,
+            prefetch,
+            unordered_in_flight: self.admission.in_flight.unordered(),
+            due_routes: match found {
+                Found::Due(_) => due_routes,
+                Found::Expired(_) => 1,
+            },
+            routes_in_statement: 1,
+            statements: 1,
+            max_rows: self.max_rows,
+            // Known once `request` has reserved the bytes.
+            rows_in_budget: usize::MAX,
+        }
     }
 
     /// Runs one probe or one claim.
@@ -263,8 +270,8 @@ impl Claimer<'_> {
         let Some(found) = self.round.next() else {
             return self.probe().await;
         };
-        let allowance = self.admission.allowance(found.route());
-        if allowance == 0 {
+        let handler = self.admission.load_of(found.route());
+        if handler.wanted() == 0 {
             let served = &self.run.setup.served[found.route()];
             let is_unavailable = served.availability.is_unavailable()
                 || self
@@ -290,17 +297,15 @@ impl Claimer<'_> {
             self.unprobed.require_probe();
             return Ok(self.turn_ends());
         };
-        let (room, alone) = (
-            self.room(found, allowance, self.round.left() + 1),
-            permit.is_exclusive,
-        );
+        let inputs = self.inputs(found, handler, self.round.left() + 1);
+        let alone = permit.is_exclusive;
         let claimed = match found {
             found if self.refused.has(found) => {
                 self.unprobed.require_probe();
-                self.claim_one_by_one(found, &room, alone).await
+                self.claim_one_by_one(found, &inputs, alone).await
             }
-            Found::Due(route) => self.claim_due(route, &room).await,
-            Found::Expired(route) => self.reclaim(route, &room, alone).await,
+            Found::Due(route) => self.claim_due(route, &inputs).await,
+            Found::Expired(route) => self.reclaim(route, &inputs, alone).await,
         };
         drop(permit);
         match claimed {

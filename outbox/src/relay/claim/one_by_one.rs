@@ -18,7 +18,11 @@ use crate::{
     relay::{
         Mode,
         connection::with_session,
-        scheduler::{backoff::Backoff, capacity::Room, round_robin::Found},
+        scheduler::{
+            backoff::Backoff,
+            claim_size::{RouteClaim, claim_size},
+            round_robin::Found,
+        },
         support::log_limit::LogLimiter,
     },
     store::{Claim, Probe},
@@ -123,12 +127,13 @@ impl Claimer<'_> {
     pub(super) async fn claim_one_by_one(
         &mut self,
         found: Found,
-        room: &Room,
+        inputs: &RouteClaim,
         is_exclusive: bool,
     ) -> Result<usize, Error> {
-        let (filling, rows) = (room.filling, room.rows.min(self.max_rows));
+        let filling = inputs.prefetch;
+        let rows = claim_size(inputs);
         let behind = self.refused.of.get(&found).map_or(0, |of| of.known.len());
-        let (mut claim, _) = self.request(found.route(), rows, 1);
+        let (mut claim, _) = self.request(found.route(), inputs);
         claim.limit = u32::try_from(rows + behind).unwrap_or(u32::MAX);
         let expired = matches!(found, Found::Expired(_));
         let listed = with_session!(self.connection, "claiming messages", |session| session
@@ -150,7 +155,8 @@ impl Claimer<'_> {
             && self.admission.budgets[found.route()].has_room()
             && let Some(mut ids) = lists.pop()
         {
-            let (claim, _reserved) = self.request(found.route(), ids.len(), 1);
+            let reserved = self.admission.budgets[found.route()].reserve(1);
+            let claim = self.claim_of(found.route(), ids.len().min(reserved.rows), &reserved);
             // Reading a row's size may be what fails, so each row counts as one of the largest.
             let most = (claim.bytes as usize / self.run.setup.outbox.settings().max_payload).max(1);
             if ids.len() > most {

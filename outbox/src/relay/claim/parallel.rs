@@ -11,7 +11,7 @@ use crate::{
     Error,
     relay::{
         connection::with_session,
-        scheduler::capacity::{CLAIM_BATCH, Room},
+        scheduler::claim_size::{CLAIM_BATCH, RouteClaim, claim_size},
     },
 };
 
@@ -20,23 +20,30 @@ pub(super) const WORTH_SPLITTING: usize = 500;
 
 impl Claimer<'_> {
     /// Claims due rows, on one connection or two, and returns how many it claimed.
-    pub(super) async fn claim_due(&mut self, route: usize, room: &Room) -> Result<usize, Error> {
+    pub(super) async fn claim_due(
+        &mut self,
+        route: usize,
+        inputs: &RouteClaim,
+    ) -> Result<usize, Error> {
         let (run, setup) = (self.run, &self.run.setup);
-        let (filling, free, rows) = (room.filling, room.rows, room.rows.min(self.max_rows));
+        let filling = inputs.prefetch;
         let splits = self.has_large_backlog
-            && free >= WORTH_SPLITTING
+            && claim_size(inputs) >= WORTH_SPLITTING
             && self.max_rows == CLAIM_BATCH
             && setup.store.has_parallel_claims()
             && run.sessions.as_ref().is_some_and(|it| it.has_spares())
             && setup.config.concurrency > 1;
         if !splits {
             return self
-                .claim(route, self.request(route, rows, 1), filling)
+                .claim(route, self.request(route, inputs), filling)
                 .await;
         }
         let mut connection = run.connection(setup.config.store_timeout);
-        let half = (free / 2).min(rows);
-        let [first, (claim, _reserved)] = [(); 2].map(|()| self.request(route, half, 2));
+        let half = RouteClaim {
+            statements: 2,
+            ..*inputs
+        };
+        let [first, (claim, _reserved)] = [(); 2].map(|()| self.request(route, &half));
         let starter = self.starter;
         let mut is_cut = false;
         // Each claim starts its own rows, so that their leases are renewed even if the other claim hangs.

@@ -12,7 +12,7 @@ use crate::{
         Mode,
         connection::with_session,
         scheduler::{
-            capacity::{CLAIM_BATCH, MIN_SHARE},
+            claim_size::{CLAIM_BATCH, RouteClaim, SMALLEST_PART},
             isolation::{Claimant, Request},
             round_robin::Found,
         },
@@ -40,25 +40,15 @@ impl Claimer<'_> {
         let (token, mut claims, mut fillings) = (Uuid::new_v4(), Vec::new(), Vec::new());
         let mut reservations = Vec::new();
         for &route in &routes {
-            let allowance = match run.setup.config.prefetch {
-                // The routes compete for the same free slots.
-                None => self
-                    .admission
-                    .allowance(route)
-                    .div_ceil(routes.len())
-                    .max(run.setup.served[route].batch),
-                Some(_) => usize::MAX,
-            }
-            .min(self.admission.allowance(route));
-            let room = self.room(Found::Due(route), allowance, self.round.left());
-            let (claim, reserved) = self.request(
-                route,
-                room.rows.min(CLAIM_BATCH / routes.len()),
-                routes.len(),
-            );
+            let handler = self.admission.load_of(route);
+            let inputs = RouteClaim {
+                routes_in_statement: routes.len(),
+                ..self.inputs(Found::Due(route), handler, self.round.left())
+            };
+            let (claim, reserved) = self.request(route, &inputs);
             claims.push(Claim { token, ..claim });
             reservations.push(reserved);
-            fillings.push(room.filling);
+            fillings.push(inputs.prefetch);
         }
         let sent = Instant::now();
         let claimed = with_session!(self.connection, "claiming messages", |session| session
@@ -83,7 +73,7 @@ impl Claimer<'_> {
         Ok(true)
     }
 
-    /// The routes at the start of the round that can share a claim. Each gets at least `MIN_SHARE` rows, which must fit the capacity.
+    /// The routes at the start of the round that can share a claim. Each gets at least `SMALLEST_PART` rows, which must fit the capacity.
     fn quiet_routes(&self) -> Vec<usize> {
         let (setup, mut routes) = (&self.run.setup, Vec::<usize>::new());
         let may_share = self.round.left() > 1
@@ -95,20 +85,20 @@ impl Claimer<'_> {
             return routes;
         }
         let capacity = self.admission.in_flight.capacity();
-        let most = capacity.free(capacity.size).min(CLAIM_BATCH) / MIN_SHARE;
+        let most = capacity.free(capacity.size).min(CLAIM_BATCH) / SMALLEST_PART;
         for route in self
             .round
             .next_due()
             .take(most.min(self.admission.slots.free()))
         {
             let served = &setup.served[route];
-            // Routes of one handler would each use its whole allowance.
+            // Routes of one handler would each use its whole limit.
             let has_same_limits =
                 |other: &usize| Arc::ptr_eq(&setup.served[*other].limiter, &served.limiter);
             let is_quiet = !self.backlogs.has(route)
                 && !self.refused.has(Found::Due(route))
                 && served.linger.is_zero()
-                && self.admission.allowance(route) > 0
+                && self.admission.wants_rows(route)
                 && !served.availability.is_unavailable();
             if !is_quiet || routes.iter().any(has_same_limits) {
                 break;

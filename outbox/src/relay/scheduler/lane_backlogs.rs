@@ -3,7 +3,10 @@
 //! A group's claim reads and updates each of its lanes once for every topic. Many rows from a few lanes therefore cost much less than a
 //! few rows from each.
 
-use super::capacity::{CLAIM_BATCH, Room, SPARE};
+use super::{
+    claim_size::CLAIM_BATCH,
+    lane_claim_size::{LaneLimits, LaneLoad, SPARE},
+};
 use crate::row::lane::LANES;
 
 /// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
@@ -23,12 +26,12 @@ impl LaneBacklogs {
     pub(crate) fn take_turns(
         &mut self,
         lanes: &[usize],
-        prefetches: &[(usize, usize)],
-        room: &mut Room,
+        loads: &[LaneLoad],
+        claim: &mut LaneLimits,
     ) {
-        let limits = &mut room.per_lane;
+        let limits = &mut claim.per_lane;
         // With less room, the claim chooses the earliest rows of all lanes.
-        let Some(mut unused) = room.rows.checked_sub(limits.iter().sum()) else {
+        let Some(mut unused) = claim.rows.checked_sub(limits.iter().sum()) else {
             return;
         };
         let first = lanes.partition_point(|lane| *lane < self.next);
@@ -45,7 +48,7 @@ impl LaneBacklogs {
         let all = unused + turns.iter().map(|n| limits[*n]).sum::<usize>();
         let mut left = all;
         for n in turns {
-            let turn = prefetches[n].1.min(TURN).max(limits[n]).min(all);
+            let turn = loads[n].unused.min(TURN).max(limits[n]).min(all);
             // A lane that got only the remainder would lose its turn, and it could be the same lane each time.
             limits[n] = if turn <= left { turn } else { 0 };
             left = left.saturating_sub(turn);
@@ -62,19 +65,20 @@ mod tests {
 
     /// The limits of one claim from all lanes.
     fn limits(backlogs: &mut LaneBacklogs, rows: usize, unused: usize) -> Vec<usize> {
-        let mut room = Room {
+        let mut claim = LaneLimits {
             rows,
             per_lane: vec![unused.min(rows / LANES); LANES],
-            filling: rows,
-            bytes: u32::MAX,
+            prefetch: rows,
         };
-        backlogs.take_turns(
-            &(0..LANES).collect::<Vec<_>>(),
-            &[(unused, unused); LANES],
-            &mut room,
-        );
-        assert!(room.per_lane.iter().sum::<usize>() <= rows);
-        room.per_lane
+        let load = LaneLoad {
+            prefetch: unused,
+            unused,
+            in_flight: 0,
+            has_bytes: true,
+        };
+        backlogs.take_turns(&(0..LANES).collect::<Vec<_>>(), &[load; LANES], &mut claim);
+        assert!(claim.per_lane.iter().sum::<usize>() <= rows);
+        claim.per_lane
     }
 
     #[test]

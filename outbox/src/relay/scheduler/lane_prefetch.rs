@@ -25,7 +25,7 @@ pub(crate) struct LanePrefetch {
 impl LanePrefetch {
     /// At this minimum, all lanes together use half of a relay's smallest automatic prefetch.
     const LEAST: usize = 8;
-    const MOST: usize = 2 * super::capacity::CLAIM_BATCH;
+    const MOST: usize = 2 * super::claim_size::CLAIM_BATCH;
     /// The time allowed for one claim from a group of lanes.
     const TURN: Duration = Duration::from_millis(50);
     /// A claim has a fixed cost for each lane. With a shorter buffer, claims from a backlog stay too small to outweigh it.
@@ -47,7 +47,7 @@ impl LanePrefetch {
     }
 
     /// Returns the prefetch, and its unused part. If the lane has stalled, at most `spare` more of its rows stop counting.
-    pub(crate) fn room(
+    pub(crate) fn update(
         &mut self,
         in_flight: usize,
         done: u64,

@@ -210,7 +210,7 @@ impl Limiter {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    pub(super) fn queued(&self) -> usize {
+    pub(crate) fn queued(&self) -> usize {
         self.queued.load(Ordering::Relaxed)
     }
 

@@ -1,7 +1,4 @@
-//! The relay's slots for calls, and how many rows can start in them soon.
-//!
-//! A claimed row is hidden from other relays. Unless the application sets a prefetch, a claim therefore takes rows for the free slots, and
-//! beyond those only as many as the handler has just finished quickly.
+//! The relay's slots for calls, and the speed at which each handler frees them.
 
 use std::{
     sync::{
@@ -17,7 +14,7 @@ use tokio::{
 };
 
 use super::{limits::Limiter, prefetch::TARGET_BUFFER};
-use crate::{relay::support::locked, row::lane::LANES};
+use crate::relay::support::locked;
 
 /// Calls of this length gain nothing from rows that are claimed ahead. Quick calls are also forgotten after this time.
 const SLOW: Duration = Duration::from_secs(1);
@@ -40,6 +37,14 @@ pub(crate) struct Demand {
     recent: Mutex<Recent>,
     /// If a claim had to wait, the value of `Slots::ended` at which it is the handler's turn. Otherwise 0.
     turn_at: AtomicU64,
+}
+
+/// How many rows a handler has recently finished within [`TARGET_BUFFER`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Speed {
+    pub(crate) rows: usize,
+    /// False if no quick call has ended for a moment. The handler may be hanging, or may only have run out of rows.
+    pub(crate) is_current: bool,
 }
 
 /// The rows that were finished quickly, in periods of [`TARGET_BUFFER`].
@@ -67,37 +72,13 @@ impl Slots {
             .saturating_sub(self.promised.load(Relaxed))
     }
 
+    /// How many more calls of this handler the relay's concurrency and its own allow.
+    pub(crate) fn idle_for(&self, handler: &Limiter) -> usize {
+        self.permits.available_permits().min(handler.free_slots())
+    }
+
     pub(crate) fn are_idle(&self) -> bool {
         self.permits.available_permits() == self.size
-    }
-
-    /// How many more rows of an unordered topic can start soon. Each call of its handler takes `batch` rows.
-    pub(crate) fn startable(&self, handler: &Limiter, batch: usize) -> usize {
-        let waiting = handler.waiting();
-        let usable = self.permits.available_permits().min(handler.free_slots());
-        let free = usable
-            .saturating_sub(waiting.div_ceil(batch))
-            .min(self.free());
-        let ahead = match handler.demand.ahead(free > 0) {
-            // Topping up after every call would take many small claims.
-            ahead if waiting <= ahead / 2 => (ahead - waiting) / batch,
-            _ => 0,
-        };
-        (free + ahead)
-            .max(usize::from(waiting == 0 && self.has_turn(handler)))
-            .saturating_mul(batch)
-    }
-
-    /// The same for an ordered topic. Its claims also return rows that have to wait for their key, and its lanes limit those.
-    pub(crate) fn startable_in_lanes(&self, handler: &Limiter, batch: usize) -> usize {
-        let has_free = self.free() > 0;
-        if handler.demand.ahead(has_free) > 0 {
-            usize::MAX
-        } else if has_free || (handler.queued() == 0 && self.has_turn(handler)) {
-            (2 * self.size).max(LANES).saturating_mul(batch)
-        } else {
-            0
-        }
     }
 
     /// Records that the handler has due rows, but may claim none. After the end of any call, it may claim without a free slot. Otherwise
@@ -110,7 +91,7 @@ impl Slots {
             .compare_exchange(0, next, Relaxed, Relaxed);
     }
 
-    fn has_turn(&self, handler: &Limiter) -> bool {
+    pub(crate) fn has_turn(&self, handler: &Limiter) -> bool {
         (1..=self.ended.load(Relaxed)).contains(&handler.demand.turn_at.load(Relaxed))
     }
 
@@ -159,14 +140,13 @@ impl Demand {
         recent.current += rows as f32 * weight;
     }
 
-    /// How many rows may wait for a slot. If one is free, the claims are too small for the handler, so the number doubles.
-    pub(crate) fn ahead(&self, has_free_slot: bool) -> usize {
+    pub(crate) fn speed(&self) -> Speed {
         let recent = locked(&self.recent);
+        let age = recent.began.map_or(SLOW, |began| began.elapsed());
         let rows = recent.current.max(recent.previous) as usize;
-        match recent.began.map_or(SLOW, |began| began.elapsed()) {
-            age if age < SLOW && has_free_slot => 2 * rows,
-            age if age < 2 * TARGET_BUFFER => rows,
-            _ => 0,
+        Speed {
+            rows: if age < SLOW { rows } else { 0 },
+            is_current: age < 2 * TARGET_BUFFER,
         }
     }
 

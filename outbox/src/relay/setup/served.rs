@@ -16,7 +16,7 @@ use crate::{
     lifecycle::Retry,
     relay::{
         builder::config::Config,
-        scheduler::{availability::Availability, capacity::CLAIM_BATCH, limits::Limiter},
+        scheduler::{availability::Availability, claim_size::CLAIM_BATCH, limits::Limiter},
     },
     router::{AnyEntry, Callee, Work, forwards::kept},
     row::{

@@ -1,4 +1,4 @@
-//! Answers the two questions that come before every claim: how many rows it may take, and whether it may begin.
+//! Answers the two questions that come before every claim: whether its handler can take rows, and whether it may begin.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 use super::{context::RunContext, in_flight::InFlight, peers::Peers, permits::ClaimPermits};
 use crate::relay::{
     scheduler::{
+        claim_size::{HandlerLoad, SlotRule},
         memory::{Budget, QueueBudget},
         slots::Slots,
     },
@@ -49,31 +50,55 @@ impl Admission {
         }
     }
 
-    /// How many rows a claim from this route may take now. Lanes check their bytes themselves, because they have a reserve.
-    pub(crate) fn allowance(&self, route: usize) -> usize {
-        let of_handler = self.setup.served[route].allowance();
-        of_handler
-            .min(self.startable(route))
-            .min(self.peers.step_back(route).allowance())
-    }
-
-    /// The same, as far as it depends on the relay's slots and bytes.
-    pub(crate) fn startable(&self, route: usize) -> usize {
+    /// Reads what the size of a claim needs to know about the route's handler.
+    pub(crate) fn load_of(&self, route: usize) -> HandlerLoad {
+        let config = &self.setup.config;
         let served = &self.setup.served[route];
+        let limiter = &served.limiter;
         let is_ordered = served.retry.is_ordered;
-        match self.setup.config.prefetch {
-            _ if !is_ordered && !self.budgets[route].has_room() => 0,
-            Some(_) => usize::MAX,
-            // One of many outboxes gets at least one call in its turn.
+        let free_slots = self.slots.free();
+        let rule = match config.prefetch {
+            Some(_) => SlotRule::Unlimited,
             None if self.setup.one_of_many.is_some()
-                && self.slots.free() == 0
+                && free_slots == 0
                 && self.in_flight.is_empty() =>
             {
-                served.batch
+                SlotRule::OneCall
             }
-            None if is_ordered => self.slots.startable_in_lanes(&served.limiter, served.batch),
-            None => self.slots.startable(&served.limiter, served.batch),
+            None if is_ordered => SlotRule::Ordered {
+                concurrency: config.concurrency,
+            },
+            None => SlotRule::Unordered,
+        };
+        // Lanes check their bytes themselves, because they have a reserve.
+        let limit = match is_ordered || self.budgets[route].has_room() {
+            true => served
+                .allowance()
+                .min(self.peers.step_back(route).allowance()),
+            false => 0,
+        };
+        let waiting = limiter.waiting();
+        // In a lane, rows also wait for their key, and those do not compete for a slot.
+        let competing = if is_ordered {
+            limiter.queued()
+        } else {
+            waiting
+        };
+        HandlerLoad {
+            limit,
+            batch: served.batch,
+            waiting,
+            speed: limiter.demand.speed(),
+            idle_slots: self.slots.idle_for(limiter),
+            free_slots,
+            is_owed_a_call: competing == 0 && self.slots.has_turn(limiter),
+            rule,
         }
+    }
+
+    /// Whether a claim from this route could take any row now.
+    pub(crate) fn wants_rows(&self, route: usize) -> bool {
+        self.load_of(route).wanted() > 0
     }
 
     /// How long until a claim may take another row. `None` if that does not depend on time.

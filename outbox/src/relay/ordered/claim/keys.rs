@@ -8,7 +8,7 @@ use crate::{
     Error,
     relay::{
         ordered::{held_lanes::HeldLanes, readers::Readers},
-        scheduler::capacity::Room,
+        scheduler::lane_claim_size::LaneLimits,
         task::polling::Step,
     },
     row::lane::{LANES, LaneKey},
@@ -61,16 +61,16 @@ impl LaneClaims<'_> {
         let mut lanes: Vec<_> = keys.iter().map(|key| key.lane()).collect();
         lanes.sort();
         lanes.dedup();
-        let Some((room, _permit)) = self.room_for(held, topic, &lanes, kind) else {
+        let Some(granted) = self.ask(held, topic, &lanes, kind) else {
             return Ok(false);
         };
-        let scans = scans(keys, &lanes, &room);
+        let scans = scans(keys, &lanes, &granted.limits);
         let asked: Vec<_> = scans.iter().filter_map(|scan| scan.blocked_key).collect();
         held.blocked.topics[topic].asked(&asked);
         if kind == ClaimKind::Suspect {
             self.ordered.topics[topic].remove_suspect(keys[0]);
         }
-        let Some(claimed) = self.claim(held, topic, scans, &room, kind).await? else {
+        let Some(claimed) = self.claim(held, topic, scans, &granted, kind).await? else {
             return Ok(true);
         };
         let blocked = &mut held.blocked.topics[topic];
@@ -88,11 +88,11 @@ impl LaneClaims<'_> {
     }
 }
 
-/// Divides the room of each lane among its keys. The limits add up to at most `room.rows`, so a key that returns no rows has none,
+/// Divides the limit of each lane among its keys. The limits add up to at most `limits.rows`, so a key that returns no rows has none,
 /// unless the claim was cut.
-fn scans(keys: &[LaneKey], lanes: &[usize], room: &Room) -> Vec<Scan> {
-    let (mut of_lanes, mut left) = ([0; LANES], room.rows);
-    for (lane, limit) in lanes.iter().zip(&room.per_lane) {
+fn scans(keys: &[LaneKey], lanes: &[usize], limits: &LaneLimits) -> Vec<Scan> {
+    let (mut of_lanes, mut left) = ([0; LANES], limits.rows);
+    for (lane, limit) in lanes.iter().zip(&limits.per_lane) {
         of_lanes[*lane] = *limit;
     }
     let mut scans = Vec::new();

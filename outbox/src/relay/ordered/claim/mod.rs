@@ -251,11 +251,11 @@ impl<'r> LaneClaims<'r> {
         for lanes in &batches {
             // MySQL claims from one lane at a time, so with a distant database this loop can take longer than a hold lasts.
             held.renew().await?;
-            let Some((room, _permit)) = self.room_for(held, topic, lanes, kind) else {
+            let Some(granted) = self.ask(held, topic, lanes, kind) else {
                 next.extend(lanes);
                 continue;
             };
-            let scans = lanes.iter().zip(&room.per_lane);
+            let scans = lanes.iter().zip(&granted.limits.per_lane);
             let scans = scans.filter(|(_, limit)| **limit > 0);
             let scans = scans.map(|(number, limit)| Scan {
                 number: *number,
@@ -269,7 +269,7 @@ impl<'r> LaneClaims<'r> {
                 is_cut,
                 ..
             }) = self
-                .claim(held, topic, scans.collect::<Vec<_>>(), &room, kind)
+                .claim(held, topic, scans.collect(), &granted, kind)
                 .await?
             else {
                 last.extend(lanes);
@@ -279,7 +279,7 @@ impl<'r> LaneClaims<'r> {
             self.topics[topic].lanes_go_first = false;
             let all = claimed.iter().sum::<usize>();
             self.pacing.claimed_in_step += all;
-            for (number, limit) in lanes.iter().zip(room.per_lane.iter().copied()) {
+            for (number, limit) in lanes.iter().zip(granted.limits.per_lane.iter().copied()) {
                 match claimed[*number] {
                     _ if limit == 0 => {
                         // The lane has due rows but no room. Its rows in flight may be settled before this round ends, and a drain
@@ -288,7 +288,9 @@ impl<'r> LaneClaims<'r> {
                         next.push(*number);
                     }
                     // The lane may have more rows.
-                    rows if rows >= limit || all >= room.rows || is_cut => last.push(*number),
+                    rows if rows >= limit || all >= granted.limits.rows || is_cut => {
+                        last.push(*number)
+                    }
                     rows => has_empty_lane |= rows == 0,
                 }
             }

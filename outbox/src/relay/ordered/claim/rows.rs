@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{ClaimKind, Claimed, LaneClaims, number_of};
+use super::{ClaimKind, Claimed, LaneClaims, number_of, size::Granted};
 use crate::{
     Error,
     relay::{
@@ -15,7 +15,7 @@ use crate::{
             held_lanes::HeldLanes,
             readers::Readers,
         },
-        scheduler::{capacity::Room, lane_prefetch::LanePrefetch},
+        scheduler::lane_prefetch::LanePrefetch,
         state::{activity::Task, lanes::Stop},
         status::counts::add,
     },
@@ -33,7 +33,7 @@ impl LaneClaims<'_> {
         held: &mut HeldLanes<'_>,
         topic: usize,
         scans: Vec<Scan>,
-        room: &Room,
+        granted: &Granted<'_>,
         kind: ClaimKind,
     ) -> Result<Option<Claimed>, Error> {
         let asked: Vec<_> = scans
@@ -43,7 +43,7 @@ impl LaneClaims<'_> {
         let (fans_out, sent) = (held.readers.of(topic) == Readers::Several, Instant::now());
         let claimed = match fans_out {
             true => self.fan_out(held, topic, scans, kind.is_key_queue()).await,
-            false => self.claim_rows(held, topic, scans, room, kind).await,
+            false => self.claim_rows(held, topic, scans, granted, kind).await,
         };
         let backoffs = &mut self.topics[topic].backoffs;
         let error = match claimed {
@@ -80,7 +80,7 @@ impl LaneClaims<'_> {
         held: &mut HeldLanes<'_>,
         topic: usize,
         scans: Vec<Scan>,
-        room: &Room,
+        granted: &Granted<'_>,
         kind: ClaimKind,
     ) -> Result<Claimed, Error> {
         let from_queue = kind.is_key_queue();
@@ -93,8 +93,8 @@ impl LaneClaims<'_> {
             in_flight: self.ordered.topics[topic].rows_of(&self.admission.in_flight, &scans),
             queue: ordered.queue,
             scans,
-            limit: number_of(room.rows),
-            bytes: room.bytes,
+            limit: number_of(granted.limits.rows),
+            bytes: granted.bytes,
             versions: served.route.variant.version..=newest.route.variant.version,
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
@@ -135,7 +135,7 @@ impl LaneClaims<'_> {
                 watermark.claimed(last, snapshot);
             }
         }
-        let mut rows = lease_all(self.ordered, topic, rows, room.filling, sent);
+        let mut rows = lease_all(self.ordered, topic, rows, granted.limits.prefetch, sent);
         if kind == ClaimKind::Suspect
             && let [(_, row)] = &mut *rows
             && row.needs_isolation

@@ -1,4 +1,4 @@
-//! Asks the scheduler how many rows to claim from lanes.
+//! Gathers the inputs of [`lane_claim_size`], and reserves what a claim from lanes needs.
 
 use tokio::time::Instant;
 
@@ -6,186 +6,164 @@ use super::{ClaimKind, LaneClaims};
 use crate::relay::{
     ordered::{held_lanes::HeldLanes, readers::Readers},
     scheduler::{
-        capacity::{LaneDemand, Room, SPARE},
         isolation::{Claimant, Request},
+        lane_claim_size::{LaneClaim, LaneLimits, LaneLoad, lane_claim_size},
         lane_prefetch::LanePrefetch,
         memory::{QueueBudget, Reservation},
     },
     state::{admission::Admission, lanes::LaneStates, permits::Permit},
 };
 
+/// What a claim from lanes may take.
+pub(super) struct Granted<'r> {
+    pub(super) limits: LaneLimits,
+    pub(super) bytes: u32,
+    /// Kept until the rows are in flight. A fan-out puts none in flight, so it needs neither a permit nor bytes.
+    _held: Option<(Permit<'r>, Reservation)>,
+}
+
 impl<'r> LaneClaims<'r> {
-    /// Returns the limits of a claim from these lanes, or from keys' queues in them, or `None` if the claim has to wait. A fan-out puts
-    /// no rows in flight, so it needs neither capacity nor a permit.
-    pub(super) fn room_for(
+    /// Asks for a claim from these lanes, or from keys' queues in them. Returns `None` if the claim has to wait.
+    pub(super) fn ask(
         &mut self,
         held: &HeldLanes<'_>,
         topic: usize,
         lanes: &[usize],
         kind: ClaimKind,
-    ) -> Option<(Room, Option<(Permit<'r>, Reservation)>)> {
-        let (run, holding) = (self.run, &self.topics[topic]);
+    ) -> Option<Granted<'r>> {
         if held.readers.of(topic) == Readers::Several {
-            let (rows, per_lane) = (
-                holding.fan_out_limit,
-                vec![holding.fan_out_limit; lanes.len()],
-            );
-            return Some((
-                Room {
+            let rows = self.topics[topic].fan_out_limit;
+            return Some(Granted {
+                limits: LaneLimits {
                     rows,
-                    per_lane,
-                    filling: 0,
-                    bytes: u32::MAX,
+                    per_lane: vec![rows; lanes.len()],
+                    prefetch: 0,
                 },
-                None,
-            ));
+                bytes: u32::MAX,
+                _held: None,
+            });
         }
-        let route = run.setup.ordered[topic].first;
-        let served = &run.setup.served[route];
+        let admission = self.admission;
+        let route = self.run.setup.ordered[topic].first;
+        let served = self.served(topic);
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
-        let is_idle = self.admission.in_flight.is_empty();
-        let (mut room, request) = match kind {
+        let is_idle = admission.in_flight.is_empty();
+        let (limits, reserved) = match kind {
             ClaimKind::Suspect => {
-                // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
-                let rows = usize::from(
-                    served.availability.trials() != Some(0)
-                        && (!is_idle || self.admission.allowance(route) > 0),
-                );
+                // Rows in flight may be using the handler's limits and the bytes, but they will be gone before the isolated run.
+                let may_run = served.availability.trials() != Some(0)
+                    && (!is_idle || admission.wants_rows(route));
+                let rows = usize::from(may_run);
+                let prefetch = admission.in_flight.capacity().size;
                 (
-                    Room {
+                    LaneLimits {
                         rows,
                         per_lane: vec![rows],
-                        filling: self.admission.in_flight.capacity().size,
-                        bytes: u32::MAX,
+                        prefetch,
                     },
-                    Request::Suspect,
+                    admission.budgets[route].reserve(1),
                 )
             }
-            _ => (self.shared_room(topic, lanes, kind, is_idle), Request::Due),
+            _ => self.size(topic, lanes, kind, is_idle),
         };
-        let load = Load {
-            lanes: &self.ordered.topics[topic].lanes,
-            budget: &self.admission.budgets[route],
-        };
-        // An isolated run begins only when nothing is held.
-        let has_room = load.budget.has_room() || kind == ClaimKind::Suspect;
-        let reserved = load.fit_budget(
-            lanes,
-            has_room,
-            &|lane| self.ordered.gate.awaits(served.topic, lane),
-            &mut room,
-        );
-        if room.per_lane.iter().all(|limit| *limit == 0) {
+        if limits.per_lane.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
             self.pacing.waits |= !is_idle;
-            self.admission.slots.wait_for_turn(&served.limiter);
+            admission.slots.wait_for_turn(&served.limiter);
             self.pacing.is_held_back |=
-                !served.availability.is_unavailable() || run.awaits_trial(served);
+                !served.availability.is_unavailable() || self.run.awaits_trial(served);
             return None;
         }
-        Some((
-            room,
-            Some((
-                self.admission.permits.ask(Claimant::Ordered, request)?,
-                reserved,
-            )),
-        ))
+        let request = match kind {
+            ClaimKind::Suspect => Request::Suspect,
+            _ => Request::Due,
+        };
+        let permit = admission.permits.ask(Claimant::Ordered, request)?;
+        Some(Granted {
+            limits,
+            bytes: reserved.bytes,
+            _held: Some((permit, reserved)),
+        })
     }
 
-    fn shared_room(
+    fn size(
         &mut self,
         topic: usize,
         lanes: &[usize],
         kind: ClaimKind,
         is_idle: bool,
-    ) -> Room {
-        let is_after_cooldown = self.is_after_cooldown(kind);
-        let (run, holding) = (self.run, &mut self.topics[topic]);
-        let route = run.setup.ordered[topic].first;
-        let served = &run.setup.served[route];
-        let load = Load {
-            lanes: &self.ordered.topics[topic].lanes,
-            budget: &self.admission.budgets[route],
-        };
-        let mut room = self.admission.in_flight.capacity().for_lanes(&LaneDemand {
-            lanes: load.prefetches(self.admission, &mut holding.prefetch, lanes),
-            in_flight: load.lanes.total(),
-            allowance: self.admission.allowance(route),
-            // After a cooldown, the claim is as large as it is going to be.
-            may_wait: !is_idle && !is_after_cooldown && kind != ClaimKind::KeyQueues,
-            updates_rows: kind != ClaimKind::KeyQueues
-                && lanes.iter().any(|lane| holding.written[*lane]),
+    ) -> (LaneLimits, Reservation) {
+        let admission = self.admission;
+        let gate = &self.ordered.gate;
+        let route = self.run.setup.ordered[topic].first;
+        let served = self.served(topic);
+        let is_from_lanes = kind != ClaimKind::KeyQueues;
+        // After a cooldown, the claim is as large as it is going to be.
+        let may_wait = !is_idle && !self.is_after_cooldown(kind) && is_from_lanes;
+        let holding = &mut self.topics[topic];
+        let states = admission.in_flight.lanes(topic);
+        let budget = &admission.budgets[route];
+        let is_awaited = |lane| gate.awaits(served.topic, lane);
+        let loads = lane_loads(
+            admission,
+            states,
+            budget,
+            &mut holding.prefetch,
+            lanes,
+            &is_awaited,
+        );
+        let reserved = budget.reserve(1);
+        let limits = lane_claim_size(&LaneClaim {
+            lanes: loads,
+            wanted: admission.load_of(route).wanted(),
+            capacity: admission.in_flight.capacity(),
+            in_flight: states.total(),
+            may_wait,
+            updates_rows: is_from_lanes && lanes.iter().any(|lane| holding.written[*lane]),
+            is_group_stalled: gate.is_stalled()
+                && self.run.setup.subscribed.is_grouped(served.topic)
+                && !served.availability.is_unavailable()
+                && admission.peers.step_back(route).waits().is_none(),
+            rows_in_budget: reserved.rows,
         });
-        let is_awaited =
-            self.ordered.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
-        if is_awaited
-            && !served.availability.is_unavailable()
-            && self.admission.peers.step_back(route).waits().is_none()
-        {
-            load.add_spare(lanes, &mut room);
-        }
-        room
+        (limits, reserved)
     }
 }
 
-/// What a topic, or a group that is claimed as one, has in flight.
-pub(in crate::relay::ordered) struct Load<'l> {
-    pub(in crate::relay::ordered) lanes: &'l LaneStates,
-    pub(in crate::relay::ordered) budget: &'l QueueBudget,
-}
-
-impl Load<'_> {
-    /// Returns the prefetch of each of these lanes, and its unused part.
-    pub(in crate::relay::ordered) fn prefetches(
-        &self,
-        admission: &Admission,
-        prefetch: &mut [LanePrefetch],
-        lanes: &[usize],
-    ) -> Vec<(usize, usize)> {
-        // Reading past a stalled call is only useful if another call can start.
-        let most_stalled = if admission.slots.free() > 0 {
-            admission.in_flight.capacity().quarter()
-        } else {
-            0
-        };
-        let (states, now) = (self.lanes, Instant::now());
-        let rooms = lanes.iter().map(|&lane| {
-            let stalled = prefetch
-                .iter()
-                .enumerate()
-                .map(|(other, prefetch)| prefetch.stalled.min(states.in_flight(other)));
-            let spare = most_stalled.saturating_sub(stalled.sum());
-            prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
-        });
-        rooms.collect()
-    }
-
-    /// Gives the idle lanes a few rows, because other messages of the group may be using the room while they wait for these.
-    pub(in crate::relay::ordered) fn add_spare(&self, lanes: &[usize], room: &mut Room) {
-        for (lane, limit) in lanes.iter().zip(&mut room.per_lane) {
-            if *limit == 0 && self.lanes.in_flight(*lane) == 0 {
-                (*limit, room.rows) = (SPARE, room.rows + SPARE);
-            }
+/// Updates the prefetches of these lanes of a topic or a group, and returns their loads. Call it before the claim's bytes are reserved.
+pub(in crate::relay::ordered) fn lane_loads(
+    admission: &Admission,
+    states: &LaneStates,
+    budget: &QueueBudget,
+    prefetches: &mut [LanePrefetch],
+    lanes: &[usize],
+    is_awaited: &dyn Fn(usize) -> bool,
+) -> Vec<LaneLoad> {
+    // Reading past a stalled call is only useful if another call can start.
+    let most_stalled = match admission.slots.free() {
+        0 => 0,
+        _ => admission.in_flight.capacity().quarter(),
+    };
+    let has_room = budget.has_room();
+    let has_reserve = budget.has_reserve();
+    let now = Instant::now();
+    let loads = lanes.iter().map(|&lane| {
+        let stalled = prefetches
+            .iter()
+            .enumerate()
+            .map(|(other, prefetch)| prefetch.stalled.min(states.in_flight(other)));
+        let spare = most_stalled.saturating_sub(stalled.sum());
+        let in_flight = states.in_flight(lane);
+        let (prefetch, unused) =
+            prefetches[lane].update(in_flight, states.finished(lane), spare, now);
+        LaneLoad {
+            prefetch,
+            unused,
+            in_flight,
+            // The rows of the other lanes may all be waiting, for one hanging call or for a message in this lane.
+            has_bytes: has_room || (in_flight == 0 && (has_reserve || is_awaited(lane))),
         }
-    }
-
-    /// Reserves the claim's bytes, and reduces its rows to those that are expected to fit.
-    pub(in crate::relay::ordered) fn fit_budget(
-        &self,
-        lanes: &[usize],
-        has_room: bool,
-        is_awaited: &dyn Fn(usize) -> bool,
-        room: &mut Room,
-    ) -> Reservation {
-        let (has_reserve, reserved) = (self.budget.has_reserve(), self.budget.reserve(1));
-        (room.rows, room.bytes) = (room.rows.min(reserved.rows), reserved.bytes);
-        for (&lane, limit) in lanes.iter().zip(&mut room.per_lane) {
-            // The other rows may all be waiting, for one hanging call or for a message in this lane.
-            let may_claim =
-                has_room || (self.lanes.in_flight(lane) == 0 && (has_reserve || is_awaited(lane)));
-            *limit = if may_claim { room.rows.min(*limit) } else { 0 };
-        }
-        reserved
-    }
+    });
+    loads.collect()
 }

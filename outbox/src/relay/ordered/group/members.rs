@@ -10,7 +10,7 @@ use crate::relay::{
     ordered::{
         claim::{
             LaneClaims,
-            size::Load,
+            size::lane_loads,
             topic::{ClaimedBy, Merging},
         },
         held_lanes::HeldLanes,
@@ -18,9 +18,11 @@ use crate::relay::{
         readers::Readers,
     },
     scheduler::{
-        capacity::{LaneDemand, MIN_SHARE, Room},
+        claim_size::SMALLEST_PART,
+        lane_claim_size::{LaneClaim, LaneLimits, lane_claim_size},
         memory::Reservation,
     },
+    state::lanes::GroupLoad,
 };
 
 /// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
@@ -129,7 +131,7 @@ impl GroupClaims {
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
                 && claims.admission.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
                 // One handler's limits must not slow the others down.
-                && (has_one_handler || served.allowance() >= MIN_SHARE)
+                && (has_one_handler || served.allowance() >= SMALLEST_PART)
         });
         if topics.len() < 2 {
             topics.clear();
@@ -192,55 +194,61 @@ impl GroupClaims {
     }
 
     /// The limits of a claim from these lanes. All of its rows may be of one topic, so the lowest of the handlers' limits applies.
-    pub(super) fn group_room(
+    pub(super) fn merge_size(
         &mut self,
         claims: &mut LaneClaims<'_>,
         group: usize,
         topics: &[usize],
         lanes: &[usize],
-    ) -> (Room, Reservation) {
+    ) -> (LaneLimits, Reservation) {
+        let admission = claims.admission;
+        let gate = &claims.ordered.gate;
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
-        let (run, is_idle) = (claims.run, claims.admission.in_flight.is_empty());
+        let is_idle = admission.in_flight.is_empty();
         let served: Vec<_> = topics.iter().map(|topic| claims.served(*topic)).collect();
         let of_handlers = served.iter().map(|it| it.allowance()).min();
-        let of_slots = topics
-            .iter()
-            .map(|it| claims.admission.startable(run.setup.ordered[*it].first))
+        let routes = topics.iter().map(|it| claims.run.setup.ordered[*it].first);
+        let of_slots = routes
+            .map(|route| admission.load_of(route).starting_soon())
             .max();
         let group = &mut self.groups[group];
-        let load = Load {
-            lanes: &group.load.lanes,
-            budget: &group.load.budget,
-        };
-        let demand = LaneDemand {
-            lanes: load.prefetches(claims.admission, &mut group.prefetch, lanes),
-            in_flight: load.lanes.total(),
-            allowance: of_handlers.min(of_slots).unwrap_or_default(),
+        let GroupLoad {
+            lanes: states,
+            budget,
+        } = &*group.load;
+        let is_awaited = |lane| served.iter().any(|it| gate.awaits(it.topic, lane));
+        let loads = lane_loads(
+            admission,
+            states,
+            budget,
+            &mut group.prefetch,
+            lanes,
+            &is_awaited,
+        );
+        let reserved = budget.reserve(1);
+        let claim = LaneClaim {
+            lanes: loads,
+            wanted: of_handlers.min(of_slots).unwrap_or_default(),
+            capacity: admission.in_flight.capacity(),
+            in_flight: states.total(),
             may_wait: !is_idle && !claims.pacing.has_cooled_down,
             updates_rows: false,
+            is_group_stalled: gate.is_stalled(),
+            rows_in_budget: reserved.rows,
         };
-        let mut room = claims.admission.in_flight.capacity().for_lanes(&demand);
-        if claims.ordered.gate.is_stalled() {
-            load.add_spare(lanes, &mut room);
-        }
-        let is_awaited = |lane| {
-            served
-                .iter()
-                .any(|it| claims.ordered.gate.awaits(it.topic, lane))
-        };
-        let reserved = load.fit_budget(lanes, load.budget.has_room(), &is_awaited, &mut room);
-        for (&lane, &limit) in lanes.iter().zip(&room.per_lane) {
+        let mut limits = lane_claim_size(&claim);
+        for (&lane, &limit) in lanes.iter().zip(&limits.per_lane) {
             let since = &mut group.full_since[lane];
             *since = (limit == 0).then(|| since.unwrap_or_else(Instant::now));
         }
-        if room.per_lane.contains(&0) {
-            (claims.pacing.waits, claims.pacing.is_held_back) =
-                (claims.pacing.waits || !is_idle, true);
-            served
-                .iter()
-                .for_each(|it| claims.admission.slots.wait_for_turn(&it.limiter));
+        if limits.per_lane.contains(&0) {
+            claims.pacing.waits |= !is_idle;
+            claims.pacing.is_held_back = true;
+            for served in served {
+                admission.slots.wait_for_turn(&served.limiter);
+            }
         }
-        group.backlogs.take_turns(lanes, &demand.lanes, &mut room);
-        (room, reserved)
+        group.backlogs.take_turns(lanes, &claim.lanes, &mut limits);
+        (limits, reserved)
     }
 }

@@ -19,8 +19,9 @@ use crate::{
             held_lanes::HeldLanes,
         },
         scheduler::{
-            capacity::Room,
             isolation::{Claimant, Request},
+            lane_claim_size::LaneLimits,
+            memory::Reservation,
         },
         state::{lanes::Stop, places::Proof},
     },
@@ -69,8 +70,8 @@ impl GroupClaims {
         {
             return Ok(Outcome::Unfinished);
         }
-        let (room, _reserved) = self.group_room(claims, group, topics, &lanes);
-        let has_room = room.per_lane.iter().any(|limit| *limit > 0);
+        let (limits, reserved) = self.merge_size(claims, group, topics, &lanes);
+        let has_room = limits.per_lane.iter().any(|limit| *limit > 0);
         let Some(_permit) = has_room
             .then(|| {
                 claims
@@ -85,7 +86,7 @@ impl GroupClaims {
         // Read this before the lanes and their rows, so that any later failure voids the proofs.
         let since = claims.ordered.gate.places.now();
         let (claim, sent) = (
-            self.describe(held, claims, group, topics, &lanes, &room),
+            self.describe(held, claims, group, topics, &lanes, &limits, &reserved),
             Instant::now(),
         );
         let found = match with_session!(held.connection, "claiming messages", |session| session
@@ -108,7 +109,7 @@ impl GroupClaims {
         let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
         let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
             || found.has_more.contains(&true)
-            || room.per_lane.contains(&0);
+            || limits.per_lane.contains(&0);
         if !found.has_taken_all && (claim.expects_few || has_more) {
             self.groups[group].expects_few_from = Instant::now() + MERGING_FOR;
         }
@@ -129,7 +130,7 @@ impl GroupClaims {
         }
         let leasing = Leasing {
             ordered: claims.ordered,
-            filling: room.filling,
+            filling: limits.prefetch,
             claimed_at: sent,
             group: Some(&self.groups[group].load),
         };
@@ -148,11 +149,12 @@ impl GroupClaims {
         group: usize,
         topics: &[usize],
         lanes: &[usize],
-        room: &Room,
+        limits: &LaneLimits,
+        reserved: &Reservation,
     ) -> GroupClaim {
         let (run, mut members, mut positions) =
             (claims.run, Vec::new(), vec![None; claims.topics.len()]);
-        let highest_limit = *room.per_lane.iter().max().unwrap_or(&0);
+        let highest_limit = *limits.per_lane.iter().max().unwrap_or(&0);
         for &topic in topics {
             claims.topics[topic].rewind_after(held.holds.poll);
             let (holding, ordered) = (&claims.topics[topic], &run.setup.ordered[topic]);
@@ -179,7 +181,7 @@ impl GroupClaims {
         });
         let lanes = lanes
             .iter()
-            .zip(&room.per_lane)
+            .zip(&limits.per_lane)
             .filter(|(_, limit)| **limit > 0);
         GroupClaim {
             relay: run.id,
@@ -188,8 +190,8 @@ impl GroupClaims {
             lanes: lanes
                 .map(|(lane, limit)| (*lane, number_of(*limit)))
                 .collect(),
-            limit: number_of(room.rows),
-            bytes: room.bytes,
+            limit: number_of(limits.rows),
+            bytes: reserved.bytes,
             token: Uuid::new_v4(),
             lease: run.setup.config.lease,
             cutoff: claims.cutoff,
