@@ -16,7 +16,7 @@ use crate::{
             isolation::Claimant,
             memory::Reservation,
             round_robin::Found,
-            turns::SECOND_LOOK,
+            shifts::SECOND_LOOK,
         },
         status::counts::add,
         task::polling::Step,
@@ -24,7 +24,7 @@ use crate::{
     store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };
 
-/// A relay leaves rows up to this age to the relay whose turn it is.
+/// A relay leaves rows up to this age to the relay on shift.
 const HEAD_START: Duration = Duration::from_millis(500);
 
 impl Claimer<'_> {
@@ -63,7 +63,7 @@ impl Claimer<'_> {
                 let mut probe = probe?;
                 if probed.len() > routes.len() {
                     let is_answered =
-                        !self.follows_crash(&probe) && !self.admission.peers.turns().answers(None);
+                        !self.follows_crash(&probe) && !self.admission.peers.shifts().answers(None);
                     let age = if is_answered {
                         self.head_start()
                     } else {
@@ -145,10 +145,10 @@ impl Claimer<'_> {
     /// Ignores the routes whose rows are so new that another relay is about to claim them. Otherwise each poll under load would find some,
     /// and would be followed by further probes and claims.
     fn leave_to_peers(&self, probe: &mut Probe) {
-        let (turns, now) = (self.admission.peers.turns(), probe.now);
+        let (shifts, now) = (self.admission.peers.shifts(), probe.now);
         let new_since = probe.now.minus(self.head_start());
         let is_left = |(route, due_at): &mut (usize, _)| {
-            *due_at > new_since && turns.leaves(*route, *due_at, now)
+            *due_at > new_since && shifts.leaves(*route, *due_at, now)
         };
         if probe.due.extract_if(.., is_left).count() > 0 {
             // The other relay may not know of such a row, for example of a retry that this relay has scheduled.
@@ -171,12 +171,12 @@ impl Claimer<'_> {
         &mut self,
         route: usize,
         (claim, _reserved): (Claim, Reservation),
-        filling: usize,
+        prefetch: usize,
     ) -> Result<usize, Error> {
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim(&claim))?;
-        let claimed = self.accept_due(route, rows, filling, &claim, sent);
+        let claimed = self.accept_due(route, rows, prefetch, &claim, sent);
         if claimed < SMALLEST_PART {
             // An immediate second claim would take the CPU from these handlers, and a caller may be waiting for them.
             tokio::task::yield_now().await;
@@ -189,7 +189,7 @@ impl Claimer<'_> {
         &mut self,
         route: usize,
         rows: Vec<Claimed>,
-        filling: usize,
+        prefetch: usize,
         claim: &Claim,
         sent: Instant,
     ) -> usize {
@@ -221,7 +221,7 @@ impl Claimer<'_> {
             self.unprobed.is_current =
                 self.run.mode == Mode::Serve && self.run.setup.store.has_unprobed_claims();
         }
-        let claimed = self.start(route, rows, filling, claim, sent);
+        let claimed = self.start(route, rows, prefetch, claim, sent);
         if full {
             self.cooldown.left_behind();
         } else if claimed > 0 && self.run.mode == Mode::Serve {
@@ -283,7 +283,7 @@ impl Claimer<'_> {
         &mut self,
         route: usize,
         reclaimed: Reclaimed,
-        filling: usize,
+        prefetch: usize,
         claim: &Claim,
         sent: Instant,
     ) -> usize {
@@ -301,7 +301,7 @@ impl Claimer<'_> {
                 .dead_lettered(*id, topic, reason);
         }
         add(&self.run.counters.dead, dead.len());
-        let started = self.start(route, rows, filling, claim, sent);
+        let started = self.start(route, rows, prefetch, claim, sent);
         if alone {
             self.admission.permits.isolated_run_started();
         } else if waiting {
@@ -314,7 +314,7 @@ impl Claimer<'_> {
         &mut self,
         route: usize,
         rows: Vec<Claimed>,
-        filling: usize,
+        prefetch: usize,
         claim: &Claim,
         sent: Instant,
     ) -> usize {
@@ -322,6 +322,6 @@ impl Claimer<'_> {
             let is_notified = self.unprobed.is_notified || self.wake.claims.is_notified();
             self.cooldown.claimed(Instant::now(), is_notified);
         }
-        self.starter.start(route, rows, filling, claim, sent)
+        self.starter.start(route, rows, prefetch, claim, sent)
     }
 }

@@ -230,7 +230,7 @@ impl Claimer<'_> {
             (Found::Due(_), Some(prefetch)) => {
                 let rows = prefetch.rows(limiter.done(), Instant::now());
                 limiter.follow(prefetch.pace());
-                limiter.filling(rows)
+                limiter.prefetch_for(rows)
             }
             _ => capacity.size,
         };
@@ -265,7 +265,7 @@ impl Claimer<'_> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
         before_claims(self.run, connection, cutoff).await?;
         if self.claim_together().await? {
-            return Ok(self.turn_ends().worked());
+            return Ok(self.next_step().worked());
         }
         let Some(found) = self.round.next() else {
             return self.probe().await;
@@ -284,10 +284,10 @@ impl Claimer<'_> {
                 self.held_back.push(found.route());
             }
             if !is_unavailable {
-                self.admission.slots.wait_for_turn(&served.limiter);
+                self.admission.slots.wait_for_slot(&served.limiter);
                 self.cooldown.left_behind();
             }
-            return Ok(self.turn_ends());
+            return Ok(self.next_step());
         }
         let request = match found {
             Found::Due(_) => Request::Due,
@@ -295,7 +295,7 @@ impl Claimer<'_> {
         };
         let Some(permit) = self.admission.permits.ask(Claimant::Unordered, request) else {
             self.unprobed.require_probe();
-            return Ok(self.turn_ends());
+            return Ok(self.next_step());
         };
         let inputs = self.inputs(found, handler, self.round.left() + 1);
         let alone = permit.is_exclusive;
@@ -321,7 +321,7 @@ impl Claimer<'_> {
                     }
                     _ => self.round.served(found, claimed),
                 }
-                Ok(self.turn_ends().worked())
+                Ok(self.next_step().worked())
             }
             Err(error) => self.claim_refused(found, error).await,
         }
@@ -344,11 +344,11 @@ impl Claimer<'_> {
         } else {
             return Err(error);
         }
-        Ok(self.turn_ends())
+        Ok(self.next_step())
     }
 
-    /// Returns the next step after a route has had its turn in the round.
-    fn turn_ends(&mut self) -> Step {
+    /// Returns the next step after the round has dealt with one route.
+    fn next_step(&mut self) -> Step {
         if self.round.is_over() {
             self.admission.permits.round_ended(Claimant::Unordered);
         }

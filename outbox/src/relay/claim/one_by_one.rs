@@ -28,7 +28,7 @@ use crate::{
     store::{Claim, Probe},
 };
 
-/// The most refused claims in one turn of a route. If the turn reaches this limit without claiming a row, the route is backed off.
+/// The most refused claims for one route in a round. If the route reaches this limit without a claimed row, it is backed off.
 const MAX_REFUSALS: usize = 20;
 
 /// How many refused rows are retried at a time. Retries are at most `LONGEST_PAUSE` apart.
@@ -130,7 +130,7 @@ impl Claimer<'_> {
         inputs: &RouteClaim,
         is_exclusive: bool,
     ) -> Result<usize, Error> {
-        let filling = inputs.prefetch;
+        let prefetch = inputs.prefetch;
         let rows = claim_size(inputs);
         let behind = self.refused.of.get(&found).map_or(0, |of| of.known.len());
         let (mut claim, _) = self.request(found.route(), inputs);
@@ -163,7 +163,7 @@ impl Claimer<'_> {
                 lists.push(ids.split_off(most));
             }
             let error = match self
-                .take_listed(found, &claim, &ids, filling, is_exclusive)
+                .take_listed(found, &claim, &ids, prefetch, is_exclusive)
                 .await
             {
                 Ok(taken) => {
@@ -201,7 +201,7 @@ impl Claimer<'_> {
         found: Found,
         claim: &Claim,
         ids: &[Uuid],
-        filling: usize,
+        prefetch: usize,
         is_exclusive: bool,
     ) -> Result<usize, Error> {
         if ids.is_empty() {
@@ -213,7 +213,7 @@ impl Claimer<'_> {
         let sent = Instant::now();
         let taken = with_session!(self.connection, "claiming messages", |session| session
             .claim_listed(claim, ids, &retry, alone))?;
-        Ok(self.accept(route, taken, filling, claim, sent))
+        Ok(self.accept(route, taken, prefetch, claim, sent))
     }
 
     fn leave_behind(&mut self, found: Found, id: Uuid, error: Error) {

@@ -26,7 +26,7 @@ impl Claimer<'_> {
         inputs: &RouteClaim,
     ) -> Result<usize, Error> {
         let (run, setup) = (self.run, &self.run.setup);
-        let filling = inputs.prefetch;
+        let prefetch = inputs.prefetch;
         let splits = self.has_large_backlog
             && claim_size(inputs) >= WORTH_SPLITTING
             && self.max_rows == CLAIM_BATCH
@@ -35,7 +35,7 @@ impl Claimer<'_> {
             && setup.config.concurrency > 1;
         if !splits {
             return self
-                .claim(route, self.request(route, inputs), filling)
+                .claim(route, self.request(route, inputs), prefetch)
                 .await;
         }
         let mut connection = run.connection(setup.config.store_timeout);
@@ -52,9 +52,9 @@ impl Claimer<'_> {
             let rows = with_session!(connection, "claiming messages", |session| session
                 .claim(&claim))?;
             is_cut = claim.is_cut(&rows);
-            Ok::<_, Error>(starter.start(route, rows, filling, &claim, sent))
+            Ok::<_, Error>(starter.start(route, rows, prefetch, &claim, sent))
         };
-        let (first, second) = tokio::join!(self.claim(route, first, filling), second);
+        let (first, second) = tokio::join!(self.claim(route, first, prefetch), second);
         if is_cut {
             // The first claim may have skipped a row that the second locked but did not take.
             self.watermarks.reset();

@@ -46,7 +46,7 @@ impl<'r> Starter<'r> {
         &self,
         route: usize,
         rows: Vec<Claimed>,
-        filling: usize,
+        prefetch: usize,
         claim: &Claim,
         sent: Instant,
     ) -> usize {
@@ -64,7 +64,7 @@ impl<'r> Starter<'r> {
                 route,
                 &self.handlings[route],
                 rows,
-                filling,
+                prefetch,
                 claim.token,
                 sent,
             );

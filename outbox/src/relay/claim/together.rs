@@ -37,7 +37,7 @@ impl Claimer<'_> {
         else {
             return Ok(false);
         };
-        let (token, mut claims, mut fillings) = (Uuid::new_v4(), Vec::new(), Vec::new());
+        let (token, mut claims, mut prefetches) = (Uuid::new_v4(), Vec::new(), Vec::new());
         let mut reservations = Vec::new();
         for &route in &routes {
             let handler = self.admission.load_of(route);
@@ -48,7 +48,7 @@ impl Claimer<'_> {
             let (claim, reserved) = self.request(route, &inputs);
             claims.push(Claim { token, ..claim });
             reservations.push(reserved);
-            fillings.push(inputs.prefetch);
+            prefetches.push(inputs.prefetch);
         }
         let sent = Instant::now();
         let claimed = with_session!(self.connection, "claiming messages", |session| session
@@ -66,7 +66,7 @@ impl Claimer<'_> {
         for (n, rows) in of_routes.into_iter().enumerate() {
             self.round.next();
             self.round.served(Found::Due(routes[n]), rows.len());
-            self.accept_due(routes[n], rows, fillings[n], &claims[n], sent);
+            self.accept_due(routes[n], rows, prefetches[n], &claims[n], sent);
         }
         // As after any small claim, the handlers go first.
         tokio::task::yield_now().await;

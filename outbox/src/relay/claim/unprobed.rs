@@ -92,8 +92,8 @@ impl Claimer<'_> {
         };
         let over = tokio::time::sleep_until(until);
         let _ = self.run.stop.run_until_cancelled(over).await;
-        let has_turn = self.admission.peers.turns().answers(Some(0));
-        if has_turn && self.has_single_route() && self.begin_unprobed(&[0]) {
+        let is_on_shift = self.admission.peers.shifts().answers(Some(0));
+        if is_on_shift && self.has_single_route() && self.begin_unprobed(&[0]) {
             self.watermarks.request_reset_soon();
         }
     }
@@ -145,7 +145,7 @@ impl Claimer<'_> {
         self.unprobed.is_current
     }
 
-    /// Returns the step after the last turn of a round.
+    /// Returns the step after the last route of a round.
     pub(super) fn rest_or_probe(&mut self) -> Step {
         if !self.held_back.is_empty() {
             self.unprobed.require_probe();

@@ -172,7 +172,7 @@ impl Connection {
     }
 
     /// Returns the pause before another try of an operation that found a lock. A shared session waits only briefly for a lock, so a
-    /// task with a longer limit spends the rest of it on retries, between which the other tasks have their turns.
+    /// task with a longer limit spends the rest of it on retries, between which the other tasks use the session.
     fn lock_retry(&self, error: Option<&Error>, began: Instant) -> Option<Duration> {
         let (error, short) = (error?, self.transparent()?.limits.lock);
         let is_locked = error.is_retryable() && self.fault(error) == Fault::Locked;
@@ -241,7 +241,7 @@ impl Connection {
                 if self.is_current(&session)
                     && session.expires_at <= Instant::now()
                     && tracker.request_login()
-                    && let Ok(_turn) = tracker.replacing.try_lock()
+                    && let Ok(_replacing) = tracker.replacing.try_lock()
                 {
                     match self.open().await {
                         Ok(mut new) => {

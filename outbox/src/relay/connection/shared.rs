@@ -1,6 +1,6 @@
 //! The sessions that several tasks share.
 //!
-//! Tasks take turns on one *main* session. If they spend too much time waiting for it, *spare* sessions are opened in the background.
+//! Tasks use one *main* session, one at a time. If they spend too much time waiting for it, *spare* sessions are opened in the background.
 //! Spares are used only while that congestion lasts, or the occasional collision would keep them open forever.
 
 use std::{

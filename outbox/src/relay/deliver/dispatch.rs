@@ -34,14 +34,14 @@ impl Job for Handling {
 
 /// Delivers the rows concurrently, either individually or in batches of the size that their handler or sink accepts.
 ///
-/// `route` is the index of their route, and `before` holds that route's rows that are already queued. `filling` is the number of such
+/// `route` is the index of their route, and `before` holds that route's rows that are already queued. `prefetch` is the number of such
 /// rows that would fill the relay. `claimed_at` is an instant from before the claim was sent.
 pub(crate) fn spawn(
     deliveries: &Arc<Deliveries>,
     route: usize,
     before: &Arc<Workers<Handling>>,
     rows: Vec<Claimed>,
-    filling: usize,
+    prefetch: usize,
     token: Uuid,
     claimed_at: Instant,
 ) {
@@ -58,7 +58,7 @@ pub(crate) fn spawn(
         .zip(leases)
         .enumerate()
         .map(|(n, (row, lease))| {
-            let mut leased = Leased::new(deliveries, route, row, lease, token, filling, None);
+            let mut leased = Leased::new(deliveries, route, row, lease, token, prefetch, None);
             leased.is_promised = n / served.batch < promised && n % served.batch == 0;
             leased.is_ahead = is_ahead;
             leased

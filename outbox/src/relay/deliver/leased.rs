@@ -64,7 +64,7 @@ pub(crate) struct Leased {
 }
 
 impl Leased {
-    /// Registers the row as in flight. `filling` is the number of such rows that would fill the relay. The result is boxed because it
+    /// Registers the row as in flight. `prefetch` is the number of such rows that would fill the relay. The result is boxed because it
     /// is moved many times.
     pub(crate) fn new(
         deliveries: &Arc<Deliveries>,
@@ -72,7 +72,7 @@ impl Leased {
         row: Claimed,
         lease: Lease,
         token: Uuid,
-        filling: usize,
+        prefetch: usize,
         lane: Option<LaneSlot>,
     ) -> Box<Self> {
         let served = &deliveries.run.setup.served[route];
@@ -91,8 +91,8 @@ impl Leased {
             id,
             row.attempts,
             lease.clone(),
-            filling,
-            (limiter.hold(filling), bytes),
+            prefetch,
+            (limiter.hold(prefetch), bytes),
             lane,
         );
         limiter.waits();

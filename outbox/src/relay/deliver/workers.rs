@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::relay::support::{locked, spawn_boxed};
 
 /// A worker task yields after this time, so that other tasks can run, including the application's.
-const TURN: Duration = Duration::from_micros(100);
+const TIME_SLICE: Duration = Duration::from_micros(100);
 
 /// A worker task also yields after this many jobs. Once a task has used up tokio's cooperative budget, every further job would have to
 /// wait.
@@ -48,7 +48,7 @@ struct Left<J> {
     /// The number of jobs started since the watchdog's last check.
     begun: usize,
     is_watched: bool,
-    /// The last worker to yield had finished `MOST` jobs within `TURN`. For jobs this small, a second task would spend more time on
+    /// The last worker to yield had finished `MOST` jobs within `TIME_SLICE`. For jobs this small, a second task would spend more time on
     /// sharing them than on running them.
     are_tiny: bool,
 }
@@ -106,7 +106,7 @@ impl<J: Job> Workers<J> {
 
     async fn work(self: Arc<Self>) {
         let others = OnPanic(|| self.spawn(1));
-        let (mut turn, mut done) = (Instant::now(), 0);
+        let (mut slice_began, mut done) = (Instant::now(), 0);
         while let Some(next) = self.next() {
             let mut job = pin!(next.run());
             if poll!(job.as_mut()).is_pending() {
@@ -116,18 +116,18 @@ impl<J: Job> Workers<J> {
             }
             done += 1;
             // Don't read the clock after every job, because that is expensive compared with a tiny job.
-            let is_over = (done <= 4 || done % 4 == 0) && turn.elapsed() >= TURN;
+            let is_over = (done <= 4 || done % 4 == 0) && slice_began.elapsed() >= TIME_SLICE;
             if done == MOST || is_over {
-                self.turn_ended(!is_over);
+                self.slice_ended(!is_over);
                 tokio::task::yield_now().await;
-                (turn, done) = (Instant::now(), 0);
+                (slice_began, done) = (Instant::now(), 0);
             }
         }
     }
 
-    fn turn_ended(self: &Arc<Self>, in_time: bool) {
+    fn slice_ended(self: &Arc<Self>, in_time: bool) {
         let mut left = locked(&self.left);
-        // A single slow turn may only mean that the thread was preempted, so it takes two in a row to add workers.
+        // A single slow slice may only mean that the thread was preempted, so it takes two in a row to add workers.
         let was_tiny = std::mem::replace(&mut left.are_tiny, in_time);
         let more = if was_tiny { 0 } else { left.more_tasks() };
         drop(left);
@@ -255,7 +255,7 @@ mod tests {
             let job = |job| {
                 let begun = Arc::clone(&begun);
                 Test(async move {
-                    std::thread::sleep(TURN);
+                    std::thread::sleep(TIME_SLICE);
                     locked(&begun).push(job);
                 })
             };
@@ -272,7 +272,7 @@ mod tests {
         let job = |_| {
             let done = Arc::clone(&done);
             Test(async move {
-                std::thread::sleep(TURN);
+                std::thread::sleep(TIME_SLICE);
                 done.fetch_add(1, Relaxed);
             })
         };

@@ -16,8 +16,8 @@ pub(crate) struct Capacity {
 }
 
 impl Capacity {
-    pub(crate) fn weight(self, filling: usize) -> u64 {
-        (self.size as u64 * FULL_ROW / filling as u64).max(1)
+    pub(crate) fn weight(self, prefetch: usize) -> u64 {
+        (self.size as u64 * FULL_ROW / prefetch as u64).max(1)
     }
 
     /// Whether half of the capacity is free, which makes a claim worth its round trip.
@@ -37,23 +37,23 @@ impl Capacity {
         self.size / 4
     }
 
-    pub(crate) fn free(self, filling: usize) -> usize {
-        self.rows_up_to(self.size, filling)
+    pub(crate) fn free(self, prefetch: usize) -> usize {
+        self.rows_up_to(self.size, prefetch)
     }
 
     /// An ordered topic with few rows in flight may exceed the capacity by a quarter, and so may the unordered topics together.
     /// Otherwise the rows behind one hanging call, or one slow backlog, could keep everything else from being claimed.
-    pub(super) fn reserve(self, filling: usize, in_flight: usize) -> usize {
+    pub(super) fn reserve(self, prefetch: usize, in_flight: usize) -> usize {
         match in_flight <= self.quarter() / 2 {
             true => self
-                .rows_up_to(self.size + self.quarter(), filling)
+                .rows_up_to(self.size + self.quarter(), prefetch)
                 .min(self.quarter() - in_flight),
             false => 0,
         }
     }
 
-    fn rows_up_to(self, size: usize, filling: usize) -> usize {
+    fn rows_up_to(self, size: usize, prefetch: usize) -> usize {
         let free = (size as u64 * FULL_ROW).saturating_sub(self.used);
-        usize::try_from(free / self.weight(filling)).unwrap_or(usize::MAX)
+        usize::try_from(free / self.weight(prefetch)).unwrap_or(usize::MAX)
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60 * 60);
 
 /// How long the next suspect waits for a task to finish its round. The task may be backing off.
-const LONGEST_TURN: Duration = Duration::from_secs(1);
+const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
 /// How often a suspect checks whether the isolated run of another outbox has ended.
 const OTHER_OUTBOX_POLL: Duration = Duration::from_millis(50);
@@ -52,7 +52,7 @@ pub(crate) struct Isolation {
     /// A suspect that is found before this time continues the wait of the previous one.
     forget_at: Instant,
     /// After an isolated run, the tasks that were refused go first until this time.
-    turns_until: Instant,
+    others_first_until: Instant,
     /// For each task, the time until which suspects wait for its first round.
     first_rounds: [Instant; 2],
     /// No suspect runs before this time, which lets a fan-out finish too.
@@ -86,7 +86,7 @@ impl Isolation {
             period: lease,
             lease,
             forget_at: now,
-            turns_until: now,
+            others_first_until: now,
             first_rounds: [now; 2],
             started_up_at: now,
             other_outbox_since: None,
@@ -97,7 +97,7 @@ impl Isolation {
     pub(crate) fn begin_with_others(&mut self, tasks: [bool; 2], is_serving: bool) {
         self.first_rounds = tasks.map(|exists| self.now + self.lease * exists.into());
         if is_serving {
-            self.started_up_at = self.now + LONGEST_TURN.min(self.lease / 2);
+            self.started_up_at = self.now + LONGEST_ROUND.min(self.lease / 2);
         }
     }
 
@@ -113,7 +113,7 @@ impl Isolation {
         (self.now, self.is_safe_to_crash) = (now, is_safe_to_crash);
         if self.is_running() && is_idle && self.claims == 0 {
             (self.phase, self.pause_at, self.period) = (Phase::Shared, now, self.lease);
-            (self.forget_at, self.turns_until) = (now + self.lease, now + LONGEST_TURN);
+            (self.forget_at, self.others_first_until) = (now + self.lease, now + LONGEST_ROUND);
         }
         if self.is_paused() && now >= self.pause_at + self.period {
             self.period = (self.period * 2).min(LONGEST_PAUSE);
@@ -189,7 +189,7 @@ impl Isolation {
             return None;
         }
         let times = [
-            self.turns_until,
+            self.others_first_until,
             self.other_outbox_since
                 .map_or(self.now, |_| self.now + OTHER_OUTBOX_POLL),
             self.first_run_at(),
@@ -200,13 +200,13 @@ impl Isolation {
     }
 
     fn may_share(&self, task: Claimant) -> bool {
-        let has_turn = self.now < self.turns_until && self.waits(task).was_refused;
-        self.phase == Phase::Shared && (has_turn || !self.is_paused())
+        let goes_first = self.now < self.others_first_until && self.waits(task).was_refused;
+        self.phase == Phase::Shared && (goes_first || !self.is_paused())
     }
 
     fn may_isolate(&self) -> bool {
         let others_go_first = self.now < self.first_run_at()
-            || (self.now < self.turns_until && self.any(|waits| waits.was_refused));
+            || (self.now < self.others_first_until && self.any(|waits| waits.was_refused));
         self.phase == Phase::Shared
             && self.is_safe_to_crash
             && self.claims == 0
@@ -218,7 +218,7 @@ impl Isolation {
         // A slow isolated run must not stop the claims of other outboxes.
         let is_in_vain = self
             .other_outbox_since
-            .is_some_and(|since| self.now >= since + LONGEST_TURN);
+            .is_some_and(|since| self.now >= since + LONGEST_ROUND);
         !is_in_vain && self.now >= self.pause_at && self.any(|waits| waits.has_suspect)
     }
 

@@ -1,4 +1,4 @@
-//! Lets the lanes of a group take turns while they have a backlog.
+//! Rotates large claims among the lanes of a group that have a backlog.
 //!
 //! A group's claim reads and updates each of its lanes once for every topic. Many rows from a few lanes therefore cost much less than a
 //! few rows from each.
@@ -9,49 +9,44 @@ use super::{
 };
 use crate::row::lane::LANES;
 
-/// A turn raises a lane's limit up to this. The relay's prefetch must cover several lanes, because each may have only one key.
-const TURN: usize = CLAIM_BATCH / 2;
+/// The most rows from one such lane. The relay's prefetch must cover several lanes, because each may have only one key.
+const MOST_PER_LANE: usize = CLAIM_BATCH / 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct LaneBacklogs {
     /// Whether each lane still had rows after its last claim.
     pub(crate) has_more: [bool; LANES],
-    /// The lane that has the next turn.
+    /// The lane that comes first in the next claim.
     next: usize,
 }
 
 impl LaneBacklogs {
-    /// Gives the room to the lanes with a backlog whose turn it is, up to their unused prefetches. If those are small, as with a
-    /// slow handler, every lane has a turn in each claim.
-    pub(crate) fn take_turns(
-        &mut self,
-        lanes: &[usize],
-        loads: &[LaneLoad],
-        claim: &mut LaneLimits,
-    ) {
+    /// Gives the rows to the next lanes that have a backlog, up to their unused prefetches. If those are small, as with a
+    /// slow handler, every lane gets rows in each claim.
+    pub(crate) fn rotate(&mut self, lanes: &[usize], loads: &[LaneLoad], claim: &mut LaneLimits) {
         let limits = &mut claim.per_lane;
         // With less room, the claim chooses the earliest rows of all lanes.
         let Some(mut unused) = claim.rows.checked_sub(limits.iter().sum()) else {
             return;
         };
         let first = lanes.partition_point(|lane| *lane < self.next);
-        let mut turns: Vec<_> = (first..lanes.len()).chain(0..first).collect();
-        turns.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
-        if turns.is_empty() {
+        let mut backlogs: Vec<_> = (first..lanes.len()).chain(0..first).collect();
+        backlogs.retain(|n| self.has_more[lanes[*n]] && limits[*n] > 0);
+        if backlogs.is_empty() {
             return;
         }
-        // A lane that fills this lower limit gets turns too.
+        // A lane that fills this lower limit joins the rotation.
         for n in (0..lanes.len()).filter(|n| !self.has_more[lanes[*n]]) {
             unused += limits[n].saturating_sub(SPARE);
             limits[n] = limits[n].min(SPARE);
         }
-        let all = unused + turns.iter().map(|n| limits[*n]).sum::<usize>();
+        let all = unused + backlogs.iter().map(|n| limits[*n]).sum::<usize>();
         let mut left = all;
-        for n in turns {
-            let turn = loads[n].unused.min(TURN).max(limits[n]).min(all);
-            // A lane that got only the remainder would lose its turn, and it could be the same lane each time.
-            limits[n] = if turn <= left { turn } else { 0 };
-            left = left.saturating_sub(turn);
+        for n in backlogs {
+            let limit = loads[n].unused.min(MOST_PER_LANE).max(limits[n]).min(all);
+            // A lane that got only the remainder would miss its large claim, and it could be the same lane each time.
+            limits[n] = if limit <= left { limit } else { 0 };
+            left = left.saturating_sub(limit);
             if limits[n] > 0 {
                 self.next = lanes[n] + 1;
             }
@@ -76,7 +71,7 @@ mod tests {
             in_flight: 0,
             has_bytes: true,
         };
-        backlogs.take_turns(&(0..LANES).collect::<Vec<_>>(), &[load; LANES], &mut claim);
+        backlogs.rotate(&(0..LANES).collect::<Vec<_>>(), &[load; LANES], &mut claim);
         assert!(claim.per_lane.iter().sum::<usize>() <= rows);
         claim.per_lane
     }
@@ -86,11 +81,11 @@ mod tests {
         let mut backlogs = LaneBacklogs::default();
         assert_eq!(limits(&mut backlogs, 960, 2_000), [60; LANES]);
         backlogs.has_more[3] = true;
-        assert_eq!(limits(&mut backlogs, 960, 2_000)[3], TURN);
+        assert_eq!(limits(&mut backlogs, 960, 2_000)[3], MOST_PER_LANE);
     }
 
     #[test]
-    fn lanes_with_a_backlog_get_equal_turns_and_the_others_keep_a_few_rows() {
+    fn lanes_with_a_backlog_get_equal_parts_and_the_others_keep_a_few_rows() {
         for (rows, quiet) in [(256, 0), (768, 0), (1_000, 0), (1_000, 10)] {
             let (mut backlogs, mut sums) = (LaneBacklogs::default(), [0; LANES]);
             backlogs.has_more[quiet..].fill(true);

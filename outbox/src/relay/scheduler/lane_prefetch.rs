@@ -27,14 +27,14 @@ impl LanePrefetch {
     const LEAST: usize = 8;
     const MOST: usize = 2 * super::claim_size::CLAIM_BATCH;
     /// The time allowed for one claim from a group of lanes.
-    const TURN: Duration = Duration::from_millis(50);
+    const CLAIM_TIME: Duration = Duration::from_millis(50);
     /// A claim has a fixed cost for each lane. With a shorter buffer, claims from a backlog stay too small to outweigh it.
     const SHORTEST_BUFFER: Duration = Duration::from_millis(200);
 
     /// A lane that finishes no row for this long has stalled.
     const STALL: Duration = Duration::from_millis(500);
 
-    /// `at_once` is the number of lanes that one claim covers. The buffer must last until all the other lanes have had their turn.
+    /// `at_once` is the number of lanes that one claim covers. The buffer must last until all the other lanes have been claimed from.
     pub(crate) fn new(now: Instant, at_once: usize) -> Self {
         Self {
             done: 0,
@@ -42,7 +42,7 @@ impl LanePrefetch {
             rows: Self::LEAST,
             progress: (0, now),
             stalled: 0,
-            buffer: Self::SHORTEST_BUFFER.max(Self::TURN * LANES.div_ceil(at_once) as u32),
+            buffer: Self::SHORTEST_BUFFER.max(Self::CLAIM_TIME * LANES.div_ceil(at_once) as u32),
         }
     }
 
@@ -76,7 +76,7 @@ impl LanePrefetch {
             self.rows = rows.clamp(Self::LEAST, Self::MOST);
         }
         if is_over || in_flight == 0 {
-            // Start a new sample. Time that a lane spends waiting for its turn must not make it look slow.
+            // Start a new sample. Time that a lane spends waiting for a claim must not make it look slow.
             (self.done, self.at) = (done, now);
         }
         self.rows

@@ -34,7 +34,7 @@ pub(crate) struct Limiter {
     least_claimed: usize,
     /// For a sink, the maximum number of rows in flight that leaves room for other topics, since all of its calls may hang at once.
     /// The value follows the relay's current prefetch.
-    share: Option<AtomicUsize>,
+    sink_rows: Option<AtomicUsize>,
     /// For a sink, how many rows it finishes in a short time. It may hold that many even if `most_held` is lower. Otherwise a fast sink
     /// that takes one message per call would spend its time waiting for small claims.
     pace: AtomicUsize,
@@ -88,21 +88,21 @@ impl Limiter {
         let part = |whole: usize| (whole / PART_OF_A_SINK).max(1);
         let most = concurrency.map_or(part(slots), |calls| calls as usize);
         let most_held = most.saturating_mul(HELD_PER_SLOT).saturating_mul(batch);
-        let share = AtomicUsize::new(part(prefetch));
-        Self::with(Some(most), most_held, Some(share), rate)
+        let sink_rows = AtomicUsize::new(part(prefetch));
+        Self::with(Some(most), most_held, Some(sink_rows), rate)
     }
 
     fn with(
         most: Option<usize>,
         most_held: usize,
-        share: Option<AtomicUsize>,
+        sink_rows: Option<AtomicUsize>,
         rate: Option<Rate>,
     ) -> Self {
         Self {
             most,
             most_held,
             least_claimed: 1,
-            share,
+            sink_rows,
             pace: AtomicUsize::new(0),
             slots: Semaphore::new(most.unwrap_or(0).min(Semaphore::MAX_PERMITS)).into(),
             tokens: rate.map(|rate| Mutex::new(Tokens::new(rate, Instant::now())).into()),
@@ -117,15 +117,15 @@ impl Limiter {
     /// Creates a limiter for the same handler in another outbox. The two share their concurrency and rate, but count their rows
     /// separately.
     pub(crate) fn sibling(&self) -> Self {
-        let share = self
-            .share
+        let sink_rows = self
+            .sink_rows
             .as_ref()
-            .map(|share| share.load(Ordering::Relaxed).into());
+            .map(|sink_rows| sink_rows.load(Ordering::Relaxed).into());
         Self {
             least_claimed: self.least_claimed,
             slots: Arc::clone(&self.slots),
             tokens: self.tokens.clone(),
-            ..Self::with(self.most, self.most_held, share, None)
+            ..Self::with(self.most, self.most_held, sink_rows, None)
         }
     }
 
@@ -139,8 +139,8 @@ impl Limiter {
     }
 
     /// How many of the handler's rows would fill the relay, given that the handler may have `rows` in flight.
-    pub(crate) fn filling(&self, rows: usize) -> usize {
-        match self.share {
+    pub(crate) fn prefetch_for(&self, rows: usize) -> usize {
+        match self.sink_rows {
             Some(_) => rows.saturating_mul(PART_OF_A_SINK),
             None => rows,
         }
@@ -148,21 +148,21 @@ impl Limiter {
 
     /// Records how many rows the handler finishes in a short time.
     pub(crate) fn follow(&self, pace: usize) {
-        if self.share.is_some() {
+        if self.sink_rows.is_some() {
             self.pace.store(pace, Ordering::Relaxed);
         }
     }
 
     /// How many rows a claim may take now.
-    pub(crate) fn allowance(&self) -> usize {
-        let share = self
-            .share
+    pub(crate) fn claim_limit(&self) -> usize {
+        let sink_rows = self
+            .sink_rows
             .as_ref()
-            .map(|share| share.load(Ordering::Relaxed));
+            .map(|sink_rows| sink_rows.load(Ordering::Relaxed));
         let by_concurrency = self
             .most_held
             .max(self.pace.load(Ordering::Relaxed))
-            .min(share.unwrap_or(usize::MAX))
+            .min(sink_rows.unwrap_or(usize::MAX))
             .saturating_sub(self.held.load(Ordering::Relaxed));
         if by_concurrency < self.least_claimed {
             return 0;
@@ -225,10 +225,10 @@ impl Limiter {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Counts a row as in flight until the returned guard is dropped. `filling` is the number of such rows that would fill the relay.
-    pub(crate) fn hold(self: &Arc<Self>, filling: usize) -> HandlerSlot {
-        if let Some(share) = &self.share {
-            share.store((filling / PART_OF_A_SINK).max(1), Ordering::Relaxed);
+    /// Counts a row as in flight until the returned guard is dropped. `prefetch` is the number of such rows that would fill the relay.
+    pub(crate) fn hold(self: &Arc<Self>, prefetch: usize) -> HandlerSlot {
+        if let Some(sink_rows) = &self.sink_rows {
+            sink_rows.store((prefetch / PART_OF_A_SINK).max(1), Ordering::Relaxed);
         }
         self.held.fetch_add(1, Ordering::Relaxed);
         HandlerSlot(Arc::clone(self))
@@ -259,7 +259,7 @@ impl Limiter {
     pub(crate) async fn start<'a>(&'a self, slots: &'a Slots, messages: u32) -> Permits<'a> {
         let _queued = Counted::new(&self.queued);
         // Neither semaphore is ever closed.
-        let turn = match self.most {
+        let permit = match self.most {
             Some(_) => self.slots.acquire().await.ok(),
             None => None,
         };
@@ -267,7 +267,7 @@ impl Limiter {
             let slot = slots.permits.acquire().await.ok();
             let refill = self.with_tokens(None, |tokens| tokens.take(messages, Instant::now()));
             match refill {
-                None => return self.started(slots, [turn, slot], messages),
+                None => return self.started(slots, [permit, slot], messages),
                 Some(wait) => {
                     drop(slot);
                     tokio::time::sleep(wait).await;
@@ -389,13 +389,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_sink_holds_more_rows_than_its_calls_need_up_to_its_share() {
+    fn a_fast_sink_holds_more_rows_than_its_calls_need_up_to_its_part() {
         let sink = Limiter::of_sink(None, None, [64, 4_000], 1);
-        let allowances = [0, 500, 9_000].map(|pace| {
+        let limits = [0, 500, 9_000].map(|pace| {
             sink.follow(pace);
-            sink.allowance()
+            sink.claim_limit()
         });
-        assert_eq!(allowances, [32, 500, 1_000]);
+        assert_eq!(limits, [32, 500, 1_000]);
     }
 
     fn tokens(starts: u32, per: Duration) -> (Tokens, Instant) {

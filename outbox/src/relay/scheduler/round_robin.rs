@@ -32,11 +32,11 @@ impl Found {
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     found: VecDeque<Found>,
-    /// The sequence number of each route's last turn. A route that was held back by its handler's limits keeps its number, so it goes
+    /// The sequence number of each route's last claim. A route that was held back by its handler's limits keeps its number, so it goes
     /// before that handler's other routes in the next round.
-    last_turns: HashMap<usize, u64>,
-    turns: u64,
-    /// Whether routes that have not had a turn are shuffled. A short run may not reach all of them.
+    last_claims: HashMap<usize, u64>,
+    claims: u64,
+    /// Whether routes that have not been claimed from are shuffled. A short run may not reach all of them.
     shuffles: bool,
     /// The number of rows claimed in this round.
     claimed: usize,
@@ -71,7 +71,7 @@ impl Round {
         let due = probe.due.iter().map(|(route, _)| *route);
         let mut due: Vec<_> = due.filter(is_eligible).collect();
         let chance = || self.shuffles.then(|| random().to_bits());
-        due.sort_by_cached_key(|route| (self.last_turns.get(route), chance()));
+        due.sort_by_cached_key(|route| (self.last_claims.get(route), chance()));
         let due = due.into_iter().map(Found::Due);
         self.found = expired.into_iter().chain(due).collect();
         self.claimed = 0;
@@ -91,7 +91,7 @@ impl Round {
         self.found.pop_front()
     }
 
-    /// The routes whose turns come next, up to the first one that has expired leases or whose last claim failed.
+    /// The routes that come next, up to the first one that has expired leases or whose last claim failed.
     pub(crate) fn next_due(&self) -> impl Iterator<Item = usize> {
         self.found.iter().map_while(|found| match *found {
             Found::Due(route) if !self.backed_off.has_failed(route) => Some(route),
@@ -114,7 +114,7 @@ impl Round {
         self.found.is_empty()
     }
 
-    /// The number of turns that remain in this round.
+    /// The number of routes that remain in this round.
     pub(crate) fn left(&self) -> usize {
         self.found.len()
     }
@@ -129,17 +129,17 @@ impl Round {
         self.backed_off.retain(|route| *route != found.route());
         self.claimed += claimed;
         if let Found::Due(route) = found {
-            self.turns += 1;
-            self.last_turns.insert(route, self.turns);
+            self.claims += 1;
+            self.last_claims.insert(route, self.claims);
         }
     }
 
-    /// Gives the route another turn in this round.
+    /// Claims from the route once more in this round.
     pub(crate) fn again(&mut self, found: Found) {
         self.found.push_back(found);
     }
 
-    /// Gives the route the next turn.
+    /// Claims from the route next.
     pub(crate) fn at_once(&mut self, found: Found) {
         self.found.push_front(found);
     }

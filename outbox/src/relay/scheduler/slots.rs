@@ -35,8 +35,8 @@ pub(crate) struct Slots {
 #[derive(Debug, Default)]
 pub(crate) struct Demand {
     recent: Mutex<Recent>,
-    /// If a claim had to wait, the value of `Slots::ended` at which it is the handler's turn. Otherwise 0.
-    turn_at: AtomicU64,
+    /// If a claim had to wait, the value of `Slots::ended` from which the handler is owed a call. Otherwise 0.
+    owed_from: AtomicU64,
 }
 
 /// How many rows a handler has recently finished within [`TARGET_BUFFER`].
@@ -83,16 +83,16 @@ impl Slots {
 
     /// Records that the handler has due rows, but may claim none. After the end of any call, it may claim without a free slot. Otherwise
     /// another handler could keep all slots forever, by always having rows that wait for them.
-    pub(crate) fn wait_for_turn(&self, handler: &Limiter) {
+    pub(crate) fn wait_for_slot(&self, handler: &Limiter) {
         let next = self.ended.load(Relaxed) + 1;
         let _ = handler
             .demand
-            .turn_at
+            .owed_from
             .compare_exchange(0, next, Relaxed, Relaxed);
     }
 
-    pub(crate) fn has_turn(&self, handler: &Limiter) -> bool {
-        (1..=self.ended.load(Relaxed)).contains(&handler.demand.turn_at.load(Relaxed))
+    pub(crate) fn owes_a_call(&self, handler: &Limiter) -> bool {
+        (1..=self.ended.load(Relaxed)).contains(&handler.demand.owed_from.load(Relaxed))
     }
 
     /// Keeps the next claim from counting on the slots that these new calls will take. Returns how many of them must call
@@ -152,6 +152,6 @@ impl Demand {
 
     /// Records that the handler has had its claim, or needs none any more.
     pub(crate) fn end_wait(&self) {
-        self.turn_at.store(0, Relaxed);
+        self.owed_from.store(0, Relaxed);
     }
 }

@@ -399,7 +399,7 @@ impl StepBack {
     }
 
     /// How many rows a claim may take now.
-    pub(crate) fn allowance(&self) -> usize {
+    pub(crate) fn claim_limit(&self) -> usize {
         match &self.series {
             _ if self.waits().is_some() => 0,
             Some(Series { trial: Some(_), .. }) => 1,

@@ -21,7 +21,7 @@ use crate::store::{Claimed, DbTime, Probe, Watermark};
 const MARGIN: Duration = Duration::from_secs(1);
 
 /// Limits slow full scans to about one tenth of the relay's time.
-const TIME_SHARE: u32 = 10;
+const REST: u32 = 10;
 
 /// The longest time for which a relay leaves full scans of a crowded route to other relays.
 const LEFT_TO_OTHERS: Duration = Duration::from_secs(20);
@@ -112,7 +112,7 @@ impl Watermarks {
             true => interval.min(MARGIN),
             false => interval,
         };
-        let interval = interval.max(self.full_scan_took * TIME_SHARE);
+        let interval = interval.max(self.full_scan_took * REST);
         interval.saturating_sub(self.full_scan_at.elapsed())
     }
 

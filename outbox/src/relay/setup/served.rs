@@ -291,12 +291,12 @@ impl Served {
     }
 
     /// How many rows a claim may take now.
-    pub(in crate::relay) fn allowance(&self) -> usize {
+    pub(in crate::relay) fn claim_limit(&self) -> usize {
         match self.availability.trials() {
-            None => self.limiter.allowance(),
+            None => self.limiter.claim_limit(),
             // Rows that are claimed but have not started will use the trials.
             Some(_) if self.limiter.waiting() > 0 => 0,
-            Some(trials) => trials.min(self.limiter.allowance().max(1)),
+            Some(trials) => trials.min(self.limiter.claim_limit().max(1)),
         }
     }
 

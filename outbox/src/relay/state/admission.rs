@@ -73,8 +73,8 @@ impl Admission {
         // Lanes check their bytes themselves, because they have a reserve.
         let limit = match is_ordered || self.budgets[route].has_room() {
             true => served
-                .allowance()
-                .min(self.peers.step_back(route).allowance()),
+                .claim_limit()
+                .min(self.peers.step_back(route).claim_limit()),
             false => 0,
         };
         let waiting = limiter.waiting();
@@ -91,7 +91,7 @@ impl Admission {
             speed: limiter.demand.speed(),
             idle_slots: self.slots.idle_for(limiter),
             free_slots,
-            is_owed_a_call: competing == 0 && self.slots.has_turn(limiter),
+            is_owed_a_call: competing == 0 && self.slots.owes_a_call(limiter),
             rule,
         }
     }

@@ -117,17 +117,17 @@ impl InFlight {
         &self.lanes[topic]
     }
 
-    /// Adds a row with its attempt number. `filling` is the number of such rows that would fill the relay.
+    /// Adds a row with its attempt number. `prefetch` is the number of such rows that would fill the relay.
     pub(crate) fn add(
         &self,
         id: LeaseId,
         attempt: u32,
         lease: Lease,
-        filling: usize,
+        prefetch: usize,
         (slot, bytes): (HandlerSlot, HeldBytes),
         lane: Option<LaneSlot>,
     ) -> Ticket {
-        let weight = self.capacity().weight(filling);
+        let weight = self.capacity().weight(prefetch);
         self.used.fetch_add(weight, Ordering::Relaxed);
         self.unordered
             .fetch_add(usize::from(lane.is_none()), Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! What a relay knows about the other relays, and what it reports to them. Both go through the register.
 //!
-//! Turns, the shares of lanes and stepping back all depend on this view. It can be several seconds old, and no guarantee relies on it.
+//! Shifts, the quotas of lanes and stepping back all depend on this view. It can be several seconds old, and no guarantee relies on it.
 
 use std::{
     collections::HashMap,
@@ -19,8 +19,8 @@ use crate::{
     relay::{
         connection::{Connection, with_session},
         scheduler::{
+            shifts::{Place, Shifts},
             step_back::{Peer, StepBack},
-            turns::{Place, Turns},
         },
         support::locked,
     },
@@ -35,9 +35,9 @@ pub(crate) struct Peers {
     /// The index of the workload of each entry in `Setup::served`.
     of_routes: Vec<usize>,
     view: Mutex<Option<View>>,
-    turns: Mutex<Turns>,
+    shifts: Mutex<Shifts>,
     pub(crate) is_listening: AtomicBool,
-    /// Such a relay takes no turns, because it could not answer for new messages of subscribers.
+    /// Such a relay takes no shifts, because it could not answer for new messages of subscribers.
     pub(crate) cannot_fan_out: AtomicBool,
     /// The reports that the register has.
     pub(crate) reported: Mutex<Vec<RouteReport>>,
@@ -87,7 +87,7 @@ impl Peers {
             workloads: workloads.collect(),
             of_routes,
             view: Mutex::default(),
-            turns: Mutex::default(),
+            shifts: Mutex::default(),
             is_listening: false.into(),
             cannot_fan_out: false.into(),
             reported: Mutex::default(),
@@ -101,13 +101,13 @@ impl Peers {
         locked(&self.workloads[self.of_routes[route]].step_back)
     }
 
-    pub(crate) fn turns(&self) -> MutexGuard<'_, Turns> {
-        locked(&self.turns)
+    pub(crate) fn shifts(&self) -> MutexGuard<'_, Shifts> {
+        locked(&self.shifts)
     }
 
     pub(crate) fn set_listening(&self, is_listening: bool) {
         self.is_listening.store(is_listening, Relaxed);
-        self.turns().places.clear();
+        self.shifts().places.clear();
         self.read_soon();
     }
 
@@ -141,7 +141,7 @@ impl Peers {
         } else if step_back.is_away() {
             Participation::SteppedBack
         } else if can_answer && step_back.leaves_work_for().is_none() {
-            Participation::TakingTurns
+            Participation::TakingShifts
         } else {
             Participation::Serving
         };
@@ -182,14 +182,14 @@ impl Peers {
                 .replace(view.clone())
                 .is_some_and(|before| before.relays.len() > view.relays.len())
             {
-                // This relay's share of lanes has grown.
+                // This relay's quota of lanes has grown.
                 self.wake.asked();
             }
         }
         Ok(view)
     }
 
-    /// Derives the turns, and the peers of each workload.
+    /// Derives the shifts, and the peers of each workload.
     fn apply(&self, view: &View) {
         let mut of_queues = HashMap::<Queue<&str>, Vec<_>>::new();
         for relay in &*view.relays {
@@ -243,17 +243,17 @@ impl Peers {
         }
         let place = |route: usize| {
             let others = entries(route).iter().filter(|it| {
-                it.1 == served[route].route.variant && it.2.part == Participation::TakingTurns
+                it.1 == served[route].route.variant && it.2.part == Participation::TakingShifts
             });
-            let takes_turns = self.report_on(route).part == Participation::TakingTurns;
+            let takes_shifts = self.report_on(route).part == Participation::TakingShifts;
             Place {
-                position: takes_turns
+                position: takes_shifts
                     .then(|| others.clone().filter(|it| it.0.id < self.run.id).count()),
                 others: others.count(),
             }
         };
         if self.is_listening.load(Relaxed) {
-            self.turns().places = (0..self.run.setup.routes().len())
+            self.shifts().places = (0..self.run.setup.routes().len())
                 .map(place)
                 .collect::<Vec<_>>();
         }

@@ -59,7 +59,7 @@ impl ClaimPermits {
         locked(&self.isolation).is_running()
     }
 
-    /// Records that each of the task's routes or topics has had its turn.
+    /// Records that the task has dealt with each of its routes or topics.
     pub(crate) fn round_ended(&self, task: Claimant) {
         locked(&self.isolation).round_ended(task);
         self.changed.notify_waiters();

@@ -83,7 +83,7 @@ impl<'r> Heartbeat<'r> {
         let asked_at = Instant::now();
         let now = connection.check_server().await?;
         self.clock.read(now, asked_at);
-        self.peers.turns().clock = Some((now, Instant::now()));
+        self.peers.shifts().clock = Some((now, Instant::now()));
         self.unreported = figures;
         self.register(connection)
             .await

@@ -20,8 +20,8 @@ use crate::{
 /// How often the decisions are reviewed, and how often the register is read while messages fail.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often the register is read for the turns alone. Relays notify each other of changes, unless they are killed.
-const TURNS_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the register is read for the shifts alone. Relays notify each other of changes, unless they are killed.
+const SHIFTS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The shortest time between two reviews.
 const LEAST_INTERVAL: Duration = Duration::from_millis(100);
@@ -80,7 +80,7 @@ impl Reviewer<'_> {
         {
             REVIEW_INTERVAL
         } else if is_listening && !self.run.setup.routes.is_empty() {
-            TURNS_INTERVAL
+            SHIFTS_INTERVAL
         } else {
             return Ok(());
         };

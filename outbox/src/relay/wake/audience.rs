@@ -74,10 +74,10 @@ impl<'r> Audience<'r> {
         }
     }
 
-    /// Like [`Wake::look`], for a signal that all relays receive. Unordered messages are left to the relay whose turn it is.
-    pub(super) fn look_in_turn(&self) {
+    /// Like [`Wake::look`], for a signal that all relays receive. Unordered messages are left to the relay on shift.
+    pub(super) fn look_on_shift(&self) {
         self.wake.lanes.look();
-        if self.peers.turns().answers(None) {
+        if self.peers.shifts().answers(None) {
             self.wake.look_unordered();
         }
     }
@@ -87,7 +87,7 @@ impl<'r> Audience<'r> {
         let wake = self.wake;
         let Some(announced) = announced else {
             wake.lanes.published();
-            if self.peers.turns().answers(None) {
+            if self.peers.shifts().answers(None) {
                 wake.claims.published();
                 wake.fan_out.published();
             }
@@ -115,10 +115,10 @@ impl<'r> Audience<'r> {
         if served.route.variant != announced.variant || (announced.is_copy && !has_copies) {
             return false;
         }
-        // The route of an unnamed handler has no turns until its topic has subscribers.
+        // The route of an unnamed handler has no shifts until its topic has subscribers.
         let answers = self
             .peers
-            .turns()
+            .shifts()
             .answers(Some(index).filter(|it| *it < self.setup.routes().len()));
         if has_copies && !announced.is_copy {
             if answers {

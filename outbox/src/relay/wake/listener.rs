@@ -16,7 +16,7 @@ use crate::{
     Error, meter,
     relay::{
         connection::{until_stopped, with_session, within},
-        scheduler::{backoff::Backoff, turns::SECOND_LOOK},
+        scheduler::{backoff::Backoff, shifts::SECOND_LOOK},
         state::{context::RunContext, peers::Peers, wake::Wake},
         status::health::Operation,
     },
@@ -189,7 +189,7 @@ impl ListenerTask<'_> {
                 self.listeners,
                 self.heartbeat,
                 self.timeout,
-                &|| self.audience.look_in_turn(),
+                &|| self.audience.look_on_shift(),
                 &received,
             )
             .await
@@ -234,7 +234,7 @@ impl ListenerTask<'_> {
                         continue;
                     }
                 }
-                Notification::Poll => self.audience.look_in_turn(),
+                Notification::Poll => self.audience.look_on_shift(),
                 Notification::Look => {
                     self.wake.asked();
                     self.peers.read_soon();
@@ -244,8 +244,8 @@ impl ListenerTask<'_> {
                 Notification::Test(_) => continue,
                 Notification::Lost => return Err(Ended::Lost(None)),
             }
-            // The relay whose turn it is may be dead or busy. With a short interval, the next poll covers that.
-            if run.setup.config.poll_interval > SECOND_LOOK && self.peers.turns().are_shared() {
+            // The relay on shift may be dead or busy. With a short interval, the next poll covers that.
+            if run.setup.config.poll_interval > SECOND_LOOK && self.peers.shifts().are_shared() {
                 look_at.get_or_insert(Instant::now() + SECOND_LOOK);
             }
         }

@@ -62,8 +62,9 @@ pub(crate) struct RouteReport {
 pub(crate) enum Participation {
     #[default]
     Serving,
-    /// It also answers notifications in its turns.
-    TakingTurns,
+    /// It also answers notifications in its shifts.
+    #[serde(rename = "taking_turns")]
+    TakingShifts,
     SteppedBack,
     Stopping,
 }

@@ -70,7 +70,7 @@ impl<'r> LaneClaims<'r> {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
             self.pacing.waits |= !is_idle;
-            admission.slots.wait_for_turn(&served.limiter);
+            admission.slots.wait_for_slot(&served.limiter);
             self.pacing.is_held_back |=
                 !served.availability.is_unavailable() || self.run.awaits_trial(served);
             return None;

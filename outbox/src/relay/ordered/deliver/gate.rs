@@ -165,7 +165,7 @@ pub(in crate::relay::ordered) struct Cleared {
 
 impl Cleared {
     /// How many rows after the next one a check covers.
-    const AHEAD: usize = 32;
+    const MOST_COVERED: usize = 32;
 
     /// Waits for the earlier messages that the key has in the group's other topics. Returns a verdict if the row cannot be delivered.
     pub(in crate::relay::ordered) async fn check(
@@ -188,7 +188,7 @@ impl Cleared {
             {
                 return (0, Answer::Before(None));
             }
-            let (rows, until) = ordered.topics[topic].ahead(key, row, Self::AHEAD);
+            let (rows, until) = ordered.topics[topic].waiting_behind(key, row, Self::MOST_COVERED);
             let (text, _urgent) = (
                 row.key.clone().unwrap_or_default(),
                 in_flight.urge_settles(),

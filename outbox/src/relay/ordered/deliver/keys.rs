@@ -63,7 +63,7 @@ struct Keys {
     /// The blocked keys, each of which has a queue in the table.
     blocked: HashMap<LaneKey, Blocked>,
     /// The keys that a drain has blocked because of their order group or a postponement. It does not claim them again: waiting counts no
-    /// attempt, so keys that become due in turn could keep the drain running forever.
+    /// attempt, so keys that become due one after another could keep the drain running forever.
     left_blocked: HashSet<LaneKey>,
     /// The blocked keys that have a long wait for a message in another topic of the group. They are not claimed.
     behind_predecessors: HashSet<LaneKey>,
@@ -312,7 +312,7 @@ impl TopicState {
     }
 
     /// Counts up to `most` rows that wait for `row` in this relay. Also returns the latest due time among them and `row`.
-    pub(in crate::relay::ordered) fn ahead(
+    pub(in crate::relay::ordered) fn waiting_behind(
         &self,
         key: LaneKey,
         row: &Claimed,

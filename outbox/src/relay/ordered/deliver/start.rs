@@ -19,7 +19,7 @@ use crate::{
 /// What the rows of one claim have in common.
 pub(in crate::relay::ordered) struct Leasing<'c> {
     pub(in crate::relay::ordered) ordered: &'c OrderedDeliveries,
-    pub(in crate::relay::ordered) filling: usize,
+    pub(in crate::relay::ordered) prefetch: usize,
     pub(in crate::relay::ordered) claimed_at: Instant,
     pub(in crate::relay::ordered) group: Option<&'c Arc<GroupLoad>>,
 }
@@ -64,7 +64,7 @@ impl Leasing<'_> {
             found.row,
             lease,
             found.token,
-            self.filling,
+            self.prefetch,
             Some(slot),
         );
         (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
@@ -84,12 +84,12 @@ pub(in crate::relay::ordered) fn lease_all(
     ordered: &OrderedDeliveries,
     topic: usize,
     rows: Vec<OrderedRow>,
-    filling: usize,
+    prefetch: usize,
     claimed_at: Instant,
 ) -> Vec<(LaneKey, InOrder)> {
     let leasing = Leasing {
         ordered,
-        filling,
+        prefetch,
         claimed_at,
         group: None,
     };

@@ -25,7 +25,7 @@ use crate::relay::{
     state::lanes::GroupLoad,
 };
 
-/// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
+/// If a lane has no room for this long although a call could start, one handler's rows may be prefetch it. The topics then also claim
 /// separately, each within its own limits.
 const LONGEST_FULL: Duration = Duration::from_secs(2);
 
@@ -129,9 +129,9 @@ impl GroupClaims {
             let (holding, served) = (&claims.topics[topic], claims.served(topic));
             self.is_ready(held, claims, topic)
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
-                && claims.admission.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
+                && claims.admission.peers.step_back(run.setup.ordered[topic].first).claim_limit() == usize::MAX
                 // One handler's limits must not slow the others down.
-                && (has_one_handler || served.allowance() >= SMALLEST_PART)
+                && (has_one_handler || served.claim_limit() >= SMALLEST_PART)
         });
         if topics.len() < 2 {
             topics.clear();
@@ -206,7 +206,7 @@ impl GroupClaims {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = admission.in_flight.is_empty();
         let served: Vec<_> = topics.iter().map(|topic| claims.served(*topic)).collect();
-        let of_handlers = served.iter().map(|it| it.allowance()).min();
+        let of_handlers = served.iter().map(|it| it.claim_limit()).min();
         let routes = topics.iter().map(|it| claims.run.setup.ordered[*it].first);
         let of_slots = routes
             .map(|route| admission.load_of(route).starting_soon())
@@ -245,10 +245,10 @@ impl GroupClaims {
             claims.pacing.waits |= !is_idle;
             claims.pacing.is_held_back = true;
             for served in served {
-                admission.slots.wait_for_turn(&served.limiter);
+                admission.slots.wait_for_slot(&served.limiter);
             }
         }
-        group.backlogs.take_turns(lanes, &claim.lanes, &mut limits);
+        group.backlogs.rotate(lanes, &claim.lanes, &mut limits);
         (limits, reserved)
     }
 }

@@ -130,7 +130,7 @@ impl GroupClaims {
         }
         let leasing = Leasing {
             ordered: claims.ordered,
-            filling: limits.prefetch,
+            prefetch: limits.prefetch,
             claimed_at: sent,
             group: Some(&self.groups[group].load),
         };

@@ -1,7 +1,7 @@
 //! Divides the lanes of each topic among the relays that serve it.
 //!
-//! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its fair share, and only
-//! relays below their share acquire those. So a lane normally moves at most twice when a relay joins or leaves.
+//! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its *quota*, and only
+//! relays below their quota acquire those. So a lane normally moves at most twice when a relay joins or leaves.
 //!
 //! A relay also releases the lanes that it *declines* (see `scheduler/step_back.rs`), and acquires those only if no other relay does.
 //!
@@ -20,7 +20,7 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        scheduler::{lane_share::LaneShare, step_back::StepBack},
+        scheduler::{lane_quota::LaneQuota, step_back::StepBack},
     },
     row::{fnv::hash_32, lane::LANES},
     store::{LaneOverview, Participation},
@@ -58,7 +58,7 @@ impl Holds<'_> {
         let leader = facts[topic].leader?;
         let holding = &self.topics[topic];
         let declines = |topic| self.declined_lanes(topic, facts).contains(&true);
-        let follows = holding.share == self.topics[leader].share
+        let follows = holding.quota == self.topics[leader].quota
             && holding.follows_from <= Instant::now()
             && !(declines(topic) || declines(leader));
         follows.then_some(leader)
@@ -104,11 +104,11 @@ impl Holds<'_> {
                 _ => {}
             }
         }
-        self.acquire_share(connection, offered, facts).await
+        self.acquire_quota(connection, offered, facts).await
     }
 
-    /// Acquires offered lanes until each topic has its share, or the lanes of its leader.
-    async fn acquire_share(
+    /// Acquires offered lanes until each topic has its quota, or the lanes of its leader.
+    async fn acquire_quota(
         &mut self,
         connection: &mut Connection,
         mut offered: Vec<(usize, Vec<usize>)>,
@@ -123,8 +123,8 @@ impl Holds<'_> {
             for (topic, lanes) in &mut offered {
                 let (holding, leader) = (&self.topics[*topic], self.leader(*topic, facts));
                 let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
-                let mut missing = held..holding.share.lanes;
-                lanes.sort_by_key(|lane| holding.share.distance(*lane));
+                let mut missing = held..holding.quota.lanes;
+                lanes.sort_by_key(|lane| holding.quota.distance(*lane));
                 let chosen = lanes.extract_if(.., |lane| match leader {
                     Some(leader) => self.topics[leader].lanes[*lane].is_ours(),
                     None => missing.next().is_some(),
@@ -156,7 +156,7 @@ impl Holds<'_> {
         Ok(taken)
     }
 
-    /// Updates the fair share of every topic, from a view of at most this age.
+    /// Updates the quota of every topic, from a view of at most this age.
     async fn count_relays(
         &mut self,
         connection: &mut Connection,
@@ -191,9 +191,9 @@ impl Holds<'_> {
             } else {
                 hash_32(topic)
             };
-            let share = LaneShare::of(earlier, others + 1, offset);
-            if share != holding.share {
-                (holding.share, holding.follows_from) = (share, Instant::now());
+            let quota = LaneQuota::of(earlier, others + 1, offset);
+            if quota != holding.quota {
+                (holding.quota, holding.follows_from) = (quota, Instant::now());
             }
         }
         Ok(())
@@ -238,7 +238,7 @@ impl Holds<'_> {
                     let may_be_sound = self.step_back(topic).has_few_failures();
                     let holding = &mut self.topics[topic];
                     let keep = if may_release {
-                        holding.share.lanes
+                        holding.quota.lanes
                     } else {
                         LANES
                     };

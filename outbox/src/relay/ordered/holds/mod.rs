@@ -49,7 +49,7 @@ pub(super) struct Holds<'r> {
     next_renewal: Option<Expected<'r>>,
     /// Since when a lock on a lane's row has made the renewals fail.
     locked_since: Option<Instant>,
-    /// The time of the view from which the shares were derived.
+    /// The time of the view from which the quotas were derived.
     counted_at: Option<Instant>,
 }
 

@@ -58,7 +58,7 @@ impl Holds<'_> {
         let kept = self.keep(connection, &lanes).await;
         self.expect_renewal();
         let Some(error) = kept? else {
-            // A slow renewal would be due again before each topic's turn. Leave a sixth of the hold for claims, but at most
+            // A slow renewal would be due again before each topic's claims. Leave a sixth of the hold for claims, but at most
             // half of what remains of it.
             let took = self.renewed_at.elapsed();
             let for_claims = (self.hold / 6).min(self.hold.saturating_sub(took) / 2);

@@ -6,12 +6,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    relay::scheduler::lane_share::LaneShare,
+    relay::scheduler::lane_quota::LaneQuota,
     row::lane::LANES,
     store::{LaneOverview, Restored},
 };
 
-/// After this many polls, a relay acquires a released lane even beyond its share, because no other relay seems to want it.
+/// After this many polls, a relay acquires a released lane even beyond its quota, because no other relay seems to want it.
 const OFFERED_FOR: u32 = 3;
 
 /// A relay acquires a lane that it has declined once the others have had twice that many polls, and this much more time.
@@ -29,7 +29,7 @@ pub(super) struct TopicHolds {
     pub(super) restored_with: [Option<Uuid>; LANES],
     /// For each lane, when the other relays have seen that this one holds it.
     seen_held_at: [Instant; LANES],
-    pub(super) share: LaneShare,
+    pub(super) quota: LaneQuota,
     pub(super) keeps_surplus_until: Instant,
     /// From this time on, the topic holds the same lanes as the leader of its group.
     pub(super) follows_from: Instant,
@@ -48,7 +48,7 @@ pub(in crate::relay::ordered) enum Lane {
     Leaving,
 }
 
-/// Why a relay acquires a lane regardless of its share.
+/// Why a relay acquires a lane regardless of its quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Vacancy {
     Abandoned,
@@ -62,7 +62,7 @@ pub(super) enum Vacancy {
 #[derive(Debug, Default)]
 pub(super) struct FreeLanes {
     pub(super) vacant: Vec<(usize, Vacancy)>,
-    /// These are only for relays below their share.
+    /// These are only for relays below their quota.
     pub(super) offered: Vec<usize>,
 }
 
@@ -73,7 +73,7 @@ impl TopicHolds {
             token: Uuid::new_v4(),
             restored_with: [None; LANES],
             seen_held_at: [Instant::now(); LANES],
-            share: LaneShare::of(0, 1, 0),
+            quota: LaneQuota::of(0, 1, 0),
             keeps_surplus_until: Instant::now(),
             follows_from: Instant::now(),
         }
@@ -157,7 +157,7 @@ impl TopicHolds {
             (
                 declined[lane],
                 Reverse(in_flight[lane]),
-                self.share.distance(lane),
+                self.quota.distance(lane),
             )
         });
         let now = Instant::now();

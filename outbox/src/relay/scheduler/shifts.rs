@@ -1,7 +1,7 @@
 //! Decides whether this relay answers a notification about an unordered route.
 //!
-//! The database's time is cut into slices, which go in rotation to the listening relays that serve the route. Nothing is agreed: each relay
-//! derives its slices from the register. If two relays disagree, a slice has two of them or none, and a later probe takes what is left.
+//! The database's time is cut into *shifts*, which go in rotation to the listening relays that serve the route. Nothing is agreed: each relay
+//! derives its shifts from the register. If two relays disagree, a shift has two of them or none, and a later probe takes what is left.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use crate::store::DbTime;
 
 /// A prime, so that a publisher with a round period does not always meet the same relay.
-const SLICE_MICROS: i64 = 317_000;
+const SHIFT_MICROS: i64 = 317_000;
 
-/// A relay also answers for this long after its slice, because a notification does not reach all relays at the same moment.
+/// A relay also answers for this long after its shift, because a notification does not reach all relays at the same moment.
 const OVERLAP: Duration = Duration::from_millis(5);
 
-/// A probe that ends this soon after the relay's slice may be its answer to a notification.
+/// A probe that ends this soon after the relay's shift may be its answer to a notification.
 const SLOW_PROBE: Duration = Duration::from_millis(50);
 
 /// A relay probes at most this long after it has left a message to another one.
@@ -24,22 +24,22 @@ pub(crate) const SECOND_LOOK: Duration = Duration::from_secs(1);
 /// A relay's place in the rotation of one route.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Place {
-    /// `None` if it takes no turns.
+    /// `None` if it takes no shifts.
     pub(crate) position: Option<usize>,
-    /// The number of other relays that take turns.
+    /// The number of other relays that take shifts.
     pub(crate) others: usize,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct Shifts {
     /// By the index of the route. Without a place, the relay always answers.
     pub(crate) places: Vec<Place>,
     /// The same moment by the database's clock and by the process's.
     pub(crate) clock: Option<(DbTime, Instant)>,
 }
 
-impl Turns {
-    /// Whether it is this relay's turn for the route or, without one, for any route.
+impl Shifts {
+    /// Whether this relay is on shift for the route or, without one, for any route.
     pub(crate) fn answers(&self, route: Option<usize>) -> bool {
         let Some(now) = self.clock.map(|(time, at)| time.plus(at.elapsed())) else {
             return true;
@@ -65,8 +65,8 @@ impl Turns {
         self.places
             .get(route)
             .is_none_or(|&Place { position, others }| {
-                let turn = (time.micros() / SLICE_MICROS).rem_euclid(others as i64 + 1);
-                others == 0 || position == Some(turn as usize)
+                let shift = (time.micros() / SHIFT_MICROS).rem_euclid(others as i64 + 1);
+                others == 0 || position == Some(shift as usize)
             })
     }
 }

@@ -3,15 +3,15 @@
 use crate::row::lane::LANES;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LaneShare {
+pub(crate) struct LaneQuota {
     /// At least 1.
     pub(crate) lanes: usize,
     /// The relay prefers the lanes from this one on, so that relays rarely try to acquire the same lane.
     first: usize,
 }
 
-impl LaneShare {
-    /// The share of the relay at `position` among `relays`. Topics with different offsets give their odd lanes to different relays.
+impl LaneQuota {
+    /// The quota of the relay at `position` among `relays`. Topics with different offsets give their odd lanes to different relays.
     pub(crate) fn of(position: usize, relays: usize, offset: u32) -> Self {
         let position = (position + offset as usize % relays) % relays;
         let [first, end] = [position, position + 1].map(|position| position * LANES / relays);
@@ -32,14 +32,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_lane_is_in_the_share_of_exactly_one_relay() {
+    fn each_lane_is_in_the_quota_of_exactly_one_relay() {
         for (relays, lane) in
             (1..=LANES).flat_map(|relays| (0..LANES).map(move |lane| (relays, lane)))
         {
-            let shares = (0..relays).map(|position| LaneShare::of(position, relays, u32::MAX));
+            let quotas = (0..relays).map(|position| LaneQuota::of(position, relays, u32::MAX));
             assert_eq!(
-                shares
-                    .filter(|share| share.distance(lane) < share.lanes)
+                quotas
+                    .filter(|quota| quota.distance(lane) < quota.lanes)
                     .count(),
                 1
             );
