@@ -61,7 +61,8 @@ pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Resu
     }
     let done = Arc::new(AtomicU64::new(0));
     let bulk = bulk().on_progress({
-        let (bar, done) = (bar.clone(), Arc::clone(&done));
+        let bar = bar.clone();
+        let done = Arc::clone(&done);
         move |changed| {
             done.store(changed, Ordering::Relaxed);
             bar.set_position(changed);

@@ -141,7 +141,9 @@ impl Origin {
 
 /// Doubles each backslash that has nothing to escape, such as those of a Windows path. A shell's rules would drop it.
 fn with_literal_paths(line: &str) -> String {
-    let (mut escaped, mut quote, mut is_escaped) = (String::new(), None, false);
+    let mut escaped = String::new();
+    let mut quote = None;
+    let mut is_escaped = false;
     for c in line.chars() {
         match c {
             _ if std::mem::take(&mut is_escaped) => {
@@ -200,7 +202,8 @@ async fn output(mut command: Command) -> Result<String, String> {
 }
 
 async fn read_text(from: impl AsyncRead + Unpin) -> Result<String, String> {
-    let (mut from, mut bytes) = (from.take(MAX_BYTES + 1), Vec::new());
+    let mut from = from.take(MAX_BYTES + 1);
+    let mut bytes = Vec::new();
     from.read_to_end(&mut bytes)
         .await
         .map_err(|error| format!("cannot be read: {error}"))?;
@@ -245,7 +248,8 @@ fn looks_like_json(text: &str) -> bool {
 /// sqlx looks the password up when it parses a URL, and reveals it only in another URL.
 fn from_libpq(login: &Login) -> Option<Secret> {
     let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-    let (host, user) = (encoded(&login.host), encoded(&login.user));
+    let host = encoded(&login.host);
+    let user = encoded(&login.user);
     let database = encoded(login.database.as_deref().unwrap_or_default());
     let options: PgConnectOptions = format!(
         "postgres:///{database}?host={host}&port={}&user={user}",

@@ -98,12 +98,10 @@ impl Build {
     }
 
     fn verify(&self) -> Result<(), String> {
-        let (
-            Service {
-                publishes, reads, ..
-            },
-            relay,
-        ) = (&self.service, &self.routing.relay);
+        let Service {
+            publishes, reads, ..
+        } = &self.service;
+        let relay = &self.routing.relay;
         for (at, schema) in relay.iter().flat_map(|relay| &relay.schemas).enumerate() {
             schema
                 .verify()

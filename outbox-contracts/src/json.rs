@@ -38,7 +38,8 @@ pub fn merge_conflict(text: &str) -> Option<String> {
 /// The paths of the members that occur twice in one object of valid JSON. Parsing silently keeps the last one.
 pub(crate) fn repeated(text: &str) -> Vec<String> {
     // For each open object: the names of its members so far, and the last of them.
-    let (mut open, mut found) = (Vec::<(HashSet<String>, String)>::new(), Vec::new());
+    let mut open = Vec::<(HashSet<String>, String)>::new();
+    let mut found = Vec::new();
     let mut rest = text;
     while let Some(at) = rest.find(['{', '}', '"']) {
         let token = &rest[at..];

@@ -17,7 +17,8 @@ pub struct TopicFolder {
 
 /// Lists the topics of the package in this folder, sorted by name, or says which folder can't be read.
 pub fn topic_folders(package: &Path) -> Result<Vec<TopicFolder>, String> {
-    let (schemas, mut folders) = (package.join("schemas"), Vec::new());
+    let schemas = package.join("schemas");
+    let mut folders = Vec::new();
     for topic in names_in(&schemas)? {
         let folder = schemas.join(&topic);
         let files = names_in(&folder)?;

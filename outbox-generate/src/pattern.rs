@@ -65,7 +65,8 @@ impl fmt::Debug for Pattern {
 
 impl Matcher {
     fn new(source: &str) -> Option<Self> {
-        let (hir, mut classes) = (regex_syntax::parse(source).ok()?, BTreeSet::new());
+        let hir = regex_syntax::parse(source).ok()?;
+        let mut classes = BTreeSet::new();
         collect_classes(&hir, &mut classes);
         if hir.properties().look_set().contains_word_unicode() {
             collect_classes(&regex_syntax::parse(r"\w").ok()?, &mut classes);
@@ -74,7 +75,8 @@ impl Matcher {
             .into_iter()
             .partition(|class| class.len() > SMALL_CLASS);
         let small_edges = edges(&small);
-        let (mut groups, mut runs) = (BTreeMap::new(), BTreeMap::new());
+        let mut groups = BTreeMap::new();
+        let mut runs = BTreeMap::new();
         for &start in small_edges.union(&edges(&large)) {
             let memberships = Vec::from_iter(large.iter().map(|class| {
                 class

@@ -168,7 +168,8 @@ fn advice(name: &str, valid: &[&str]) -> String {
 
 impl quote::ToTokens for Arg {
     fn to_tokens(&self, tokens: &mut TokenStream) {
-        let (name, value) = (&self.name, self.value.iter());
+        let name = &self.name;
+        let value = self.value.iter();
         tokens.extend(quote::quote!(#name #(= #value)*));
     }
 }

@@ -44,7 +44,8 @@ pub(crate) fn parse_range(text: &str) -> Result<(Duration, Duration), String> {
             "`{text}` is not a range of delays; write the first delay and the maximum delay, such as `1s..5m`"
         ));
     };
-    let (base, cap) = (parse(base)?, parse(cap)?);
+    let base = parse(base)?;
+    let cap = parse(cap)?;
     if base > cap {
         return Err(format!(
             "the first delay of `{text}` is longer than the maximum delay; swap them"

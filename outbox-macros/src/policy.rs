@@ -121,7 +121,8 @@ impl Policy {
             .map(|limit| limit.expand(1 + u32::from(self.has_batch()), krate))
             .map(|attempts| quote!(.with_max_attempts(#attempts)));
         let backoff = backoff.map(|(base, cap)| {
-            let (base, cap) = (literal(base), literal(cap));
+            let base = literal(base);
+            let cap = literal(cap);
             quote!(.with_backoff(#base, #cap))
         });
         let concurrency = concurrency
@@ -154,7 +155,8 @@ impl Policy {
 
     /// The calls that complete the library's `EntryInfo`.
     pub(crate) fn info(&self) -> TokenStream {
-        let (subscriber, version) = (self.subscriber.iter(), self.version.iter());
+        let subscriber = self.subscriber.iter();
+        let version = self.version.iter();
         quote!(#(.subscriber(#subscriber))* #(.version(#version))*)
     }
 }
@@ -183,8 +185,10 @@ impl Limit {
             Self::Literal(number) => return quote!(#number),
             Self::Constant(name, value) => (name, value),
         };
-        let (at, span) = (span::ends(value).0, span::over(value));
-        let (private, at_value) = (krate.private(span), krate.private(at));
+        let at = span::ends(value).0;
+        let span = span::over(value);
+        let private = krate.private(span);
+        let at_value = krate.private(at);
         // The shift compiles only for an integer.
         let value = quote_spanned!(span=> ((#value) << 0) as #private::i128);
         let checked = quote_spanned!(at=> #at_value::limit(#name, #least, #value));
@@ -204,7 +208,8 @@ fn subscriber(arg: &Arg) -> syn::Result<LitStr> {
 }
 
 fn literal(duration: Duration) -> TokenStream {
-    let (seconds, nanos) = (duration.as_secs(), duration.subsec_nanos());
+    let seconds = duration.as_secs();
+    let nanos = duration.subsec_nanos();
     quote!(::core::time::Duration::new(#seconds, #nanos))
 }
 

@@ -54,7 +54,8 @@ impl Link<'_> {
             return TokenStream::new();
         };
         let constant = quote_spanned!(span.resolved_at(context)=> const #name: () = (););
-        let (Self { ident, allow, .. }, private) = (self, self.krate.private(span));
+        let Self { ident, allow, .. } = self;
+        let private = self.krate.private(span);
         // A build of the tests may lack the router, and tests define messages that they only publish.
         quote_spanned!(span=> #[cfg(not(test))] #allow const _: () = { #constant #function const _: () = #private::reads!(if #ident, #version); };)
     }
@@ -63,7 +64,8 @@ impl Link<'_> {
     pub(crate) fn always_used(&self) -> TokenStream {
         match &self.reads[..] {
             [read] if visibility(over(self.ident)).is_some() => {
-                let (allow, item) = (self.allow, used(read, over(self.ident), self.krate));
+                let allow = self.allow;
+                let item = used(read, over(self.ident), self.krate);
                 quote!(#allow #item)
             }
             _ => TokenStream::new(),
@@ -79,7 +81,8 @@ impl Link<'_> {
             reads,
         } = self;
         let span = over(ident);
-        let (vis, private) = (visibility(span)?, krate.private(span));
+        let vis = visibility(span)?;
+        let private = krate.private(span);
         let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
         let reads =
             (!reads.is_empty()).then(|| quote_spanned!(span=> #private::reads!(#(#reads),*)));

@@ -172,7 +172,8 @@ impl<'t> Series<'t> {
             .fold(least_scale, u64::max);
         // Consecutive points form a line of steps, and an area beneath it.
         let points: Vec<_> = self.points().collect();
-        let (mut line, mut area) = (String::new(), String::new());
+        let mut line = String::new();
+        let mut area = String::new();
         for run in points.chunk_by(|(a, ..), (b, ..)| a + 1 == *b) {
             let y = |value: u64| HEIGHT - value.saturating_mul(HEIGHT) / top;
             let (start, _, first) = run[0];
@@ -183,7 +184,8 @@ impl<'t> Series<'t> {
             let _ = write!(area, "{steps}V{HEIGHT}H{start}z");
             line += &steps;
         }
-        let (mut gaps, mut start) = (String::new(), 0);
+        let mut gaps = String::new();
+        let mut start = 0;
         for run in self.minutes.chunk_by(|a, b| a.is_some() == b.is_some()) {
             if run[0].is_none() {
                 let _ = write!(gaps, "M{start} 0h{}V{HEIGHT}H{start}z", run.len());

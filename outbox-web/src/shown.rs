@@ -172,7 +172,9 @@ pub(crate) fn indented(json: &str) -> String {
         return json.to_owned();
     }
     let mut text = String::with_capacity(json.len() * 2);
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     let mut parts = json.chars().peekable();
     let line = |text: &mut String, depth| {
         text.push('\n');

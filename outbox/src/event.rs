@@ -136,7 +136,9 @@ impl Types {
 
     /// The description of an enum.
     pub const fn event(variants: &'static [Self]) -> Self {
-        let (mut count, mut is_flat, mut at) = (0, true, 0);
+        let mut count = 0;
+        let mut is_flat = true;
+        let mut at = 0;
         while at < variants.len() {
             count += variants[at].count();
             is_flat &= matches!(variants[at], Self::One(_));

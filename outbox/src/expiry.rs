@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn an_expiry_counts_from_when_the_message_was_first_due() {
-        let (hour, expires) = (60 * MINUTE, Expires::new(MINUTE, false));
+        let hour = 60 * MINUTE;
+        let expires = Expires::new(MINUTE, false);
         let retried = CREATED.plus(100 * hour);
         for (from, first) in [
             ("", CREATED),
@@ -186,7 +187,8 @@ mod tests {
                 .expect("the header is valid");
             stored.expiry(CREATED, later).map(|expiry| expiry.due_at)
         };
-        let (from, then) = (Some(later), Some(OnExpiry::Deliver));
+        let from = Some(later);
+        let then = Some(OnExpiry::Deliver);
         let none = StoredExpiry::default();
         assert_eq!(expiry(none), Some(CREATED));
         assert_eq!(expiry(StoredExpiry { from, ..none }), Some(later));

@@ -108,7 +108,8 @@ impl Sealer {
 
     /// Whether this seal can decrypt what the other one encrypts. Their keys cannot be compared in any other way.
     pub(crate) fn opens_payloads_of(&self, other: &Self) -> bool {
-        let (topic, payload) = ("outbox.probe", "{}");
+        let topic = "outbox.probe";
+        let payload = "{}";
         Arc::ptr_eq(&self.0, &other.0)
             || other.seal(topic, payload).is_ok_and(|sealed| {
                 open(Some(self), topic, &sealed).is_ok_and(|opened| opened == payload)

@@ -235,7 +235,8 @@ impl HttpBuilder {
     /// # }
     /// ```
     pub fn client(mut self, client: ClientBuilder) -> Self {
-        (self.client, self.has_client) = (client, true);
+        self.client = client;
+        self.has_client = true;
         self
     }
 

@@ -253,7 +253,8 @@ fn is_too_large(error: &PublishError) -> bool {
 }
 
 fn headers(message: &Outgoing) -> HeaderMap {
-    let (mut headers, mut skipped) = (HeaderMap::new(), 0);
+    let mut headers = HeaderMap::new();
+    let mut skipped = 0;
     for (name, value) in message.headers() {
         // Some clients look up headers case-insensitively.
         let is_reserved = name.eq_ignore_ascii_case(TOPIC)

@@ -103,7 +103,8 @@ impl Channel {
         };
         let until = Instant::now() + TO_CONFIRM;
         let mut sent = Vec::with_capacity(messages.len());
-        let (mut failed, mut is_well) = (Vec::new(), true);
+        let mut failed = Vec::new();
+        let mut is_well = true;
         'messages: for mut message in messages {
             let mut properties = properties_of(&message);
             while let Err(why) = self.check_size(&properties) {
@@ -113,7 +114,8 @@ impl Channel {
                 }
                 properties = properties_of(&message);
             }
-            let (exchange, key) = (route.exchange.clone(), route.key.clone());
+            let exchange = route.exchange.clone();
+            let key = route.key.clone();
             let payload = message.body();
             let published = self
                 .channel
@@ -127,7 +129,8 @@ impl Channel {
                 }
             }
         }
-        let (mut returned, mut confirmed) = (HashSet::new(), Vec::with_capacity(sent.len()));
+        let mut returned = HashSet::new();
+        let mut confirmed = Vec::with_capacity(sent.len());
         for (message, confirmation) in sent {
             let confirmation = match timeout_at(until, confirmation).await {
                 Ok(Ok(confirmation)) => confirmation,
@@ -191,7 +194,8 @@ fn is_about_a_message(error: &Error) -> bool {
 
 /// Checks that the exchange exists or, for the default exchange, that the queue exists.
 pub(crate) async fn check(server: &Server, route: &Route) -> Result<(), HandlerError> {
-    let (exchange, key) = (route.exchange.as_str(), route.key.as_str());
+    let exchange = route.exchange.as_str();
+    let key = route.key.as_str();
     let open = Channel::open(server).await?;
     let channel = &open.channel;
     let asked = if exchange.is_empty() {

@@ -171,11 +171,13 @@ impl Sink for Redis {
         };
         // Send separate commands instead of a client pipeline, which loses all replies if one of them is missing.
         let added = messages.iter().map(|message| {
-            let (add, mut connection) = (self.add(message), connection.clone());
+            let add = self.add(message);
+            let mut connection = connection.clone();
             async move { add.query_async::<()>(&mut connection).await }
         });
         let mut added: FuturesOrdered<_> = added.collect();
-        let (mut patience, mut is_well) = (TO_ANSWER, true);
+        let mut patience = TO_ANSWER;
+        let mut is_well = true;
         for message in messages {
             match timeout(patience, added.next()).await {
                 Ok(Some(Ok(()))) => message.ack(),

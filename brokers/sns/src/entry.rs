@@ -123,7 +123,8 @@ fn attribute_bytes(name: &str, value: &str) -> usize {
 /// Groups entries into calls of up to `call_bytes`. A larger entry gets a call of its own, or is dead-lettered if no
 /// destination can accept it.
 pub(crate) fn calls(entries: Vec<Entry>, call_bytes: usize) -> Vec<Vec<Entry>> {
-    let (mut calls, mut left) = (Vec::<Vec<Entry>>::new(), 0);
+    let mut calls = Vec::<Vec<Entry>>::new();
+    let mut left = 0;
     for entry in entries {
         let bytes = entry.bytes();
         if bytes > LARGEST {

@@ -50,7 +50,8 @@ fn with_usual_guesses(mut error: clap::Error) -> clap::Error {
 pub(super) fn overview() -> Command {
     let command = Args::command();
     let styles = command.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let groups = GROUPS.map(|(title, names)| {
         let mut text = format!("{header}{title}:{header:#}");
         for name in names.split(' ') {

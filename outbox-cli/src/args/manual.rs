@@ -89,7 +89,8 @@ fn every_documented_command_parses() {
         .output();
     let files = String::from_utf8(files.expect("git runs").stdout).expect("UTF-8");
 
-    let (mut count, mut errors) = (0, String::new());
+    let mut count = 0;
+    let mut errors = String::new();
     for file in files.lines() {
         let text = fs::read_to_string(Path::new(ROOT).join(file)).expect("a page");
         let text = continuation.replace_all(&text, "");

@@ -10,7 +10,8 @@ use crate::{
 };
 
 pub(crate) async fn adopt(database: &Database, args: &Adopt) -> Result<(), Failure> {
-    let (name, stats) = (word(&args.environment), topics::stats(database).await?);
+    let name = word(&args.environment);
+    let stats = topics::stats(database).await?;
     if stats.environment.as_ref() == Some(&args.environment) {
         return Err(Failure::Nothing(format!(
             "the tables already belong to {name}"

@@ -98,7 +98,8 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
     {
         return print(RESCHEDULED);
     }
-    let (message, delay) = (named(args.message), args.when.r#in.unwrap_or_default());
+    let message = named(args.message);
+    let delay = args.when.r#in.unwrap_or_default();
     let outcome =
         in_transaction!(database, tx => database.outbox.reschedule(message, delay, &mut tx));
     let why = match outcome {

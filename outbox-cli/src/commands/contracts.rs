@@ -26,7 +26,9 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
     if new.routing.relay.is_none() && !new.routing.direct {
         new.package_topics = package_topics(&args.file)?;
     }
-    let (mut deployed, mut names, mut empty) = (Vec::new(), Vec::new(), Vec::new());
+    let mut deployed = Vec::new();
+    let mut names = Vec::new();
+    let mut empty = Vec::new();
     for place in args.against.iter().flatten() {
         let files = files_in(place)?;
         // The folder is still empty for the very first service.
@@ -144,10 +146,8 @@ pub(super) fn catalogue(args: &args::Catalogue) -> Result<(), Failure> {
         ),
     ] {
         // A web server that serves the folder never sees half a file.
-        let (draft, path) = (
-            args.out.join(format!(".{name}.{}", std::process::id())),
-            args.out.join(name),
-        );
+        let draft = args.out.join(format!(".{name}.{}", std::process::id()));
+        let path = args.out.join(name);
         let written = fs::create_dir_all(&args.out)
             .and_then(|()| fs::write(&draft, text))
             .and_then(|()| fs::rename(&draft, &path));

@@ -64,7 +64,9 @@ fn report(findings: &[Finding]) -> String {
     if findings.is_empty() {
         return "no problems found".to_owned();
     }
-    let (mut text, mut errors, mut warnings) = (String::new(), 0, 0);
+    let mut text = String::new();
+    let mut errors = 0;
+    let mut warnings = 0;
     for finding in findings {
         let Finding {
             check,

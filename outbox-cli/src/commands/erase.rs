@@ -15,7 +15,8 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
         next: None,
     };
     let work = |dry_run| {
-        let (topic, key) = (&args.topic, &args.key);
+        let topic = &args.topic;
+        let key = &args.key;
         let erase = database.outbox.erase(&database.handle, topic, key);
         erase.waiting(args.waiting).dry_run(dry_run)
     };

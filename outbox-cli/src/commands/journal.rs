@@ -42,14 +42,16 @@ fn selected(database: &Database, args: &args::Journal) -> Journal {
 /// Prints the entries as JSON while it reads them.
 async fn export(database: &Database, args: &args::Journal) -> Result<(), Failure> {
     let next = |left: u32| selected(database, args).limit(left.min(CHUNK));
-    let (mut left, mut separator) = (args.limit, "");
+    let mut left = args.limit;
+    let mut separator = "";
     let mut entries = next(left).list().await?;
     write!(io::stdout(), r#"{{"entries":["#)?;
     while let Some(last) = entries.last() {
         for entry in &entries {
             let json = safe_json(&as_json(entry).to_string());
             write!(io::stdout(), "{separator}{json}")?;
-            (left, separator) = (left - 1, ",");
+            left = left - 1;
+            separator = ",";
         }
         entries = next(left).before(last).list().await?;
     }

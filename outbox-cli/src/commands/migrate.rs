@@ -67,7 +67,8 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
 
 /// Migrates, and says what that has changed.
 async fn apply(database: &Database) -> Result<(), Failure> {
-    let (outbox, table) = (&database.outbox, &database.table);
+    let outbox = &database.outbox;
+    let table = &database.table;
     let before = outbox.check(&database.handle).await.err();
     outbox.migrate(&database.handle).await?;
     match outbox.check_tables(&database.handle).await {

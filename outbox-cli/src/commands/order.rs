@@ -18,7 +18,8 @@ const COUNTED: u64 = 10_000;
 const PAGE: u32 = 100;
 
 pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure> {
-    let (outbox, pool) = (&database.outbox, &database.handle);
+    let outbox = &database.outbox;
+    let pool = &database.handle;
     if args.json {
         let keys = outbox.held_up(pool, &args.topic).await?;
         let keys = serde_json::Value::from_iter(keys.iter().map(as_json));
@@ -130,7 +131,8 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
         .outbox
         .pass_over(&database.handle, topic, key)
         .await?;
-    let (topic, key) = (word(topic), word(key));
+    let topic = word(topic);
+    let key = word(key);
     match passed {
         true => print(&format!(
             "key {key} of {topic} is unblocked; the skipped message remains a dead letter"

@@ -29,14 +29,16 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
         }
         paths.extend(files);
     }
-    let (mut messages, mut errors, mut unused) =
-        (BTreeMap::new(), Vec::new(), BTreeSet::from_iter(skip));
+    let mut messages = BTreeMap::new();
+    let mut errors = Vec::new();
+    let mut unused = BTreeSet::from_iter(skip);
     let allowed = Vec::from_iter(places.iter().flat_map(|place| place.canonicalize()));
     let mut files = Files::default();
     paths
         .iter()
         .for_each(|path| files.load(path, &allowed, file::text));
-    let (mut others, mut used) = (Vec::new(), BTreeSet::new());
+    let mut others = Vec::new();
+    let mut used = BTreeSet::new();
     for path in &paths {
         let name = path.to_string_lossy();
         let json = files.json(&name).unwrap_or(&Value::Null);
@@ -64,7 +66,8 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
                     (message.topic().to_owned(), message.version()),
                     (path, message),
                 ) {
-                    let (first, second) = (first.display(), path.display());
+                    let first = first.display();
+                    let second = path.display();
                     errors.push(format!("{first} and {second} both describe {message}; remove one, or change its `x-outbox-version`"));
                 }
             }

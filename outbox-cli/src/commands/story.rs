@@ -235,7 +235,8 @@ fn stands(standing: &Standing) -> String {
 
 /// Suggests commands that apply to the message in its current state.
 async fn next(database: &Database, story: &Story) -> Vec<String> {
-    let (id, topic) = (story.id, word(&story.topic));
+    let id = story.id;
+    let topic = word(&story.topic);
     let mut hints = match &story.standing {
         Standing::Paused { .. } => {
             // A role may be allowed to read a message, but not the statistics.

@@ -38,7 +38,8 @@ impl<'p> ConfigFile<'p> {
 
     /// Adds the path and the line number to an error, and redacts the values of variables.
     pub(crate) fn failure(&self, wrong: Wrong, variables: &Variables) -> Failure {
-        let (path, what) = (self.path.display(), variables.hidden_in(&wrong.what));
+        let path = self.path.display();
+        let what = variables.hidden_in(&wrong.what);
         Failure::Usage(match wrong.at {
             Some(at) => format!("{path}, line {}: {what}", line_at(&self.text, at.start)),
             None => format!("{path}, {what}"),

@@ -10,7 +10,8 @@ pub(super) fn repaired(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let (mut repaired, mut rest) = (String::new(), text.as_str());
+    let mut repaired = String::new();
+    let mut rest = text.as_str();
     while let Some(first) = rest.chars().next() {
         let line = || rest.split('\n').next().unwrap_or(rest);
         let mut length = first.len_utf8();

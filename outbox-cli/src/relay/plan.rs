@@ -87,7 +87,8 @@ impl std::fmt::Display for Taken {
 /// Builds the plan. A topic that a relay other than a replica delivers is left to that relay, unless the configuration names the topic
 /// exactly. Relays that serve different subscribers of a topic do not conflict.
 pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
-    let (patterns, scheduled) = (&config.patterns, &config.schedules.topics);
+    let patterns = &config.patterns;
+    let scheduled = &config.schedules.topics;
     let Scan { stats, received } = scan;
     let others = stats
         .relays

@@ -55,7 +55,8 @@ impl Schemas {
     /// Returns the message, or dead-letters it. A message without a schema passes, because its publisher may be deployed before the
     /// relay gets the new file.
     pub(super) fn admit(&self, message: Outgoing) -> Option<Outgoing> {
-        let (topic, version) = (message.topic(), message.version());
+        let topic = message.topic();
+        let version = message.version();
         let schema = self
             .messages
             .get(topic)

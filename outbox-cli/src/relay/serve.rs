@@ -75,7 +75,8 @@ impl<'c> Server<'c> {
     /// Runs until `stop` completes.
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()>) {
         let mut stop = pin!(stop);
-        let (mut wait, mut previous) = (LOOK, Duration::ZERO);
+        let mut wait = LOOK;
+        let mut previous = Duration::ZERO;
         loop {
             tokio::select! {
                 () = &mut stop => break,
@@ -92,7 +93,8 @@ impl<'c> Server<'c> {
             } else {
                 Duration::ZERO
             };
-            (wait, previous) = (LOOK.max(took.min(previous) * PART), took);
+            wait = LOOK.max(took.min(previous) * PART);
+            previous = took;
             self.status.looked(looked);
             while self.ending.try_join_next().is_some() {}
         }

@@ -105,7 +105,8 @@ impl Status {
 
     /// Serves `/health`, `/ready` and `/metrics`.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let (health, ready) = (Arc::clone(&self), Arc::clone(&self));
+        let health = Arc::clone(&self);
+        let ready = Arc::clone(&self);
         let pages = Router::new()
             .route("/health", get(async move || health.health()))
             .route("/ready", get(async move || ready.ready()))

@@ -70,7 +70,8 @@ impl Page {
                 "`web` must be a table; write [web] to serve the page, or leave it out",
             ));
         };
-        let (port, proxy) = (table.remove("port"), table.remove("proxy"));
+        let port = table.remove("port");
+        let proxy = table.remove("proxy");
         if let Some(key) = table.keys().next() {
             let what = format!(
                 "unknown setting `{}` in [web], which takes only a loopback `port`; the settings for a team belong in [web.proxy]",

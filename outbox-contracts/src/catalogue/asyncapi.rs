@@ -9,9 +9,11 @@ impl Catalogue<'_> {
     /// Renders an AsyncAPI 3.0 document, with a channel for each topic. Each operation has its service's name as a tag.
     #[must_use]
     pub fn asyncapi(&self, version: &str) -> Value {
-        let (mut channels, mut operations) = (Map::new(), Map::new());
+        let mut channels = Map::new();
+        let mut operations = Map::new();
         for (address, topic) in &self.topics {
-            let (id, schemas) = (identifier(address), topic.messages());
+            let id = identifier(address);
+            let schemas = topic.messages();
             let channel = format!("#/channels/{id}");
             let name = |at: usize| match schemas[..at]
                 .iter()

@@ -13,8 +13,8 @@ const CHARACTER: usize = 8;
 
 /// Draws these topics with all their publishers and readers. Each box links to its section of the page.
 pub(super) fn diagram(topics: &[(&str, &Topic<'_>)]) -> String {
-    let (mut publishers, mut readers) =
-        (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut publishers = BTreeMap::<_, Vec<_>>::new();
+    let mut readers = BTreeMap::<_, Vec<_>>::new();
     for (row, (_, topic)) in topics.iter().enumerate() {
         topic
             .publishers()
@@ -78,12 +78,10 @@ fn node(column: usize, y: usize, kind: &str, name: &str, is_loose: bool) -> Stri
         true => String::from_iter(name.chars().take(room - 1)) + "…",
         false => name.to_owned(),
     };
-    let (id, name, shown, loose) = (
-        identifier(name),
-        escape(name),
-        escape(&shown),
-        if is_loose { " loose" } else { "" },
-    );
+    let id = identifier(name);
+    let name = escape(name);
+    let shown = escape(&shown);
+    let loose = if is_loose { " loose" } else { "" };
     let shape = format!(
         r#"<rect x="{left}" y="{}" width="{width}" height="{BOX}" rx="6"/>"#,
         y - BOX / 2
@@ -96,14 +94,10 @@ fn node(column: usize, y: usize, kind: &str, name: &str, is_loose: bool) -> Stri
 
 /// An arrow from a column to the next one.
 fn arrow(column: usize, from: usize, to: usize, is_remote: bool) -> String {
-    let (left, right) = (
-        COLUMNS[column].0 + COLUMNS[column].1,
-        COLUMNS[column + 1].0 - 7,
-    );
-    let (bend, class) = (
-        left.midpoint(right),
-        if is_remote { "line remote" } else { "line" },
-    );
+    let left = COLUMNS[column].0 + COLUMNS[column].1;
+    let right = COLUMNS[column + 1].0 - 7;
+    let bend = left.midpoint(right);
+    let class = if is_remote { "line remote" } else { "line" };
     format!(
         r#"<path class="{class}" d="M{left} {from}C{bend} {from} {bend} {to} {right} {to}"/><path class="head" d="M{right} {to}v-4l7 4l-7 4z"/>"#
     )

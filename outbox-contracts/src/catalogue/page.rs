@@ -22,10 +22,8 @@ impl Catalogue<'_> {
     /// Renders the page.
     #[must_use]
     pub fn page(&self) -> String {
-        let (title, topics) = (
-            escape(self.title),
-            Vec::from_iter(self.topics.iter().map(|(name, topic)| (*name, topic))),
-        );
+        let title = escape(self.title);
+        let topics = Vec::from_iter(self.topics.iter().map(|(name, topic)| (*name, topic)));
         let mut page = format!(
             "{HEAD}<title>{title}</title>\n<style>\n{}</style>\n<main>\n<h1>{title}</h1>\n",
             include_str!("page.css")

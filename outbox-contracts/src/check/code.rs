@@ -32,8 +32,10 @@ impl<'s> Pair<'_, 's> {
         if code.is_empty() {
             return findings;
         }
-        let (differences, guards) = (self.differences(read), self.written.sites());
-        let (wanted, written) = (Fields::of(&read.reads), Fields::of(&self.written.writes));
+        let differences = self.differences(read);
+        let guards = self.written.sites();
+        let wanted = Fields::of(&read.reads);
+        let written = Fields::of(&self.written.writes);
         // Files of earlier releases do not show whether an uninspected type rejects unknown fields.
         let is_probed = !read.uninspected().is_empty();
         let needs_declaration = |site: &Site| !site.is_trusted() && !options.is_code_unchanged;
@@ -116,7 +118,8 @@ impl<'s> Pair<'_, 's> {
     /// The code through which a payload passes after its publisher has validated it, and the build that has it. Code that both sides
     /// share is left out.
     fn code(&self, read: &Schema) -> Vec<(Party<'s>, Site)> {
-        let (of_writer, of_reader) = (self.written.sites(), reader_sites(self.reader, read));
+        let of_writer = self.written.sites();
+        let of_reader = reader_sites(self.reader, read);
         let mut code = Vec::new();
         if !of_writer.is_empty() || !of_reader.is_empty() {
             let mut changes = self.written.payload_changes(read);
@@ -169,7 +172,8 @@ impl Topic<'_> {
     /// Reports the functions that compute a key or a tenant in the checked build and in the build that it replaces.
     pub(super) fn key_functions(&self, options: &Options) -> Vec<Finding> {
         let functions = |schema: &Schema| {
-            let (terms, mut sites) = (schema.terms(), schema.inventory().keys);
+            let terms = schema.terms();
+            let mut sites = schema.inventory().keys;
             if sites.is_empty() {
                 let computed = terms
                     .key

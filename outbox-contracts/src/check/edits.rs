@@ -46,7 +46,8 @@ type Side<'s> = (&'s Schema, Vec<Site>);
 impl Pair<'_, '_> {
     pub(super) fn differences(&self, read: &Schema) -> Vec<Difference> {
         let readers = &self.topic.readers;
-        let (mut found, mut is_all_new) = (Vec::new(), false);
+        let mut found = Vec::new();
+        let mut is_all_new = false;
         if self.from.is_new {
             found.extend(nearest(
                 self.deployed_writers(),
@@ -88,7 +89,8 @@ impl Pair<'_, '_> {
                 .at(field)
                 .advise("Undo the change, or put it into a new version of the message.")
         };
-        let (misread, mut findings) = (read.misread_values(self.written), Vec::new());
+        let misread = read.misread_values(self.written);
+        let mut findings = Vec::new();
         for (problem, variants) in &misread {
             let payload = (findings.len() < MOST_PAYLOADS)
                 .then(|| self.written.payload_with(&problem.path, variants))

@@ -199,7 +199,8 @@ fn differ<'s>(
     some: impl Iterator<Item = &'s Schema>,
     others: impl Iterator<Item = &'s Schema>,
 ) -> bool {
-    let (some, others) = (Vec::from_iter(some), Vec::from_iter(others));
+    let some = Vec::from_iter(some);
+    let others = Vec::from_iter(others);
     let lacks = |all: &[&Schema], one: &Schema| all.iter().all(|other| !is_equivalent(one, other));
     some.iter().any(|one| lacks(&others, one)) || others.iter().any(|other| lacks(&some, other))
 }

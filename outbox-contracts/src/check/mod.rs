@@ -74,7 +74,8 @@ pub fn check_builds(
     let running = running
         .iter()
         .map(|(build, name)| (build, Some(format!("the running relay {name}"))));
-    let (mut builds, mut origins) = (Vec::new(), Vec::new());
+    let mut builds = Vec::new();
+    let mut origins = Vec::new();
     for (build, origin) in files.chain(running) {
         if !builds.contains(&build) {
             builds.push(build);
@@ -89,7 +90,8 @@ pub fn check_builds(
         Vec::from_iter(all().map(|build| Some(build.routing.relay.as_ref()?.readers(all()))));
     let mut topics: BTreeMap<&str, Topic<'_>> = BTreeMap::new();
     for (at, file) in all().enumerate() {
-        let (build, routing) = (&file.service, &file.routing);
+        let build = &file.service;
+        let routing = &file.routing;
         let has_several = builds
             .iter()
             .filter(|other| other.service.name == build.name)
@@ -190,7 +192,8 @@ fn unlisted_topics(checked: &Build) -> impl Iterator<Item = Finding> {
 }
 
 fn missing_files(checked: &Build, builds: &[&Build], options: &Options) -> Vec<Finding> {
-    let (new, relay) = (&checked.service, &checked.routing.relay);
+    let new = &checked.service;
+    let relay = &checked.routing.relay;
     let lacks = |name: &String| builds.iter().all(|build| build.service.name != *name);
     let missing = |name: &String, advice: &str| {
         Finding::new(

@@ -66,8 +66,9 @@ impl Pair<'_, '_> {
     }
 
     fn unread_version(&self) -> Finding {
-        let (Self { from, to, .. }, version, read) =
-            (self, self.written.version, self.reader.versions_name());
+        let Self { from, to, .. } = self;
+        let version = self.written.version;
+        let read = self.reader.versions_name();
         let what = format!("{from} publishes v{version}, but {to} reads only {read}");
         if to.is_replaced() {
             let advice = "These messages wait for a relay of this build, also after a rollback.";
@@ -114,7 +115,8 @@ impl Pair<'_, '_> {
         if self.reader.handlers.is_empty() || read == self.written {
             return Vec::new();
         }
-        let (wanted, written) = (Fields::of(&read.reads), Fields::of(&self.written.writes));
+        let wanted = Fields::of(&read.reads);
+        let written = Fields::of(&self.written.writes);
         let is_silent = |field: &String| {
             rejected.iter().all(|problem| problem.path != *field) && !self.is_opaque(read, field)
         };
@@ -201,7 +203,8 @@ impl Pair<'_, '_> {
 
     /// Compares the terms. A relay claims the rows of ordered messages and of tenants only if its own type declares them.
     fn delivery(&self) -> Vec<Finding> {
-        let (Self { from, to, .. }, written) = (self, self.written.terms());
+        let Self { from, to, .. } = self;
+        let written = self.written.terms();
         let declares =
             |has: fn(&Terms) -> bool| self.reader.versions.iter().any(|read| has(read.terms()));
         let read = self.reader.version(self.written.version).map(Schema::terms);

@@ -162,7 +162,8 @@ fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
                 .into_iter()
                 .filter(|change| change.step == Step::Closed)
                 .map(|change| change.path);
-            let (was, is) = (before.terms(), read.terms());
+            let was = before.terms();
+            let is = read.terms();
             let claims_less = was.ordered.is_some() && is.ordered.is_none()
                 || !was.tenant.is_empty() && is.tenant.is_empty();
             let rejected = rejected.chain(closed).chain(claims_less.then(String::new));

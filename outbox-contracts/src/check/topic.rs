@@ -194,7 +194,8 @@ impl<'s> Topic<'s> {
 impl Pair<'_, '_> {
     /// Only the library claims rows by their version and terms. Other readers get every message.
     fn findings_for_runtime(&self, options: &Options) -> Vec<Finding> {
-        let (Self { from, to, .. }, version) = (self, self.written.version);
+        let Self { from, to, .. } = self;
+        let version = self.written.version;
         let mut findings = match (to.runtime, self.reader.version(version)) {
             (Runtime::Library, _) => return self.findings(options),
             (Runtime::ReadyMadeRelay, None) => Vec::new(),

@@ -4,7 +4,8 @@
 /// that close a cycle.
 pub(super) fn closing<L>(edges: &[Vec<(usize, L)>]) -> Vec<&L> {
     let mut remaining = Vec::from_iter(edges.iter().map(|edges| edges.iter()));
-    let (mut is_open, mut found) = (vec![false; edges.len()], Vec::new());
+    let mut is_open = vec![false; edges.len()];
+    let mut found = Vec::new();
     for start in 0..edges.len() {
         // A chain of references can be too long for the call stack.
         let mut path = vec![start];

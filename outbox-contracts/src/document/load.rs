@@ -14,7 +14,8 @@ type Decode = fn(Vec<u8>) -> io::Result<String>;
 
 /// Reads a message's file. The other JSON files in `folder` are loaded only if the file is not complete without them.
 pub fn load(file: &Path, folder: &Path, decode: Decode) -> Result<Document, String> {
-    let (mut files, name) = (Files::default(), file.to_string_lossy());
+    let mut files = Files::default();
+    let name = file.to_string_lossy();
     files.load(file, &Vec::from_iter(file.canonicalize()), decode);
     files.read(&name).or_else(|_| {
         let allowed = Vec::from_iter(folder.canonicalize());
@@ -44,7 +45,8 @@ impl Files {
     /// Adds a file from the disk. References can reach it only if it is really within one of the canonical paths in `allowed`.
     pub fn load(&mut self, path: &Path, allowed: &[PathBuf], decode: Decode) {
         let text = fs::File::open(path).and_then(|file| {
-            let (mut bytes, limit) = (Vec::new(), LARGEST_MIB << 20);
+            let mut bytes = Vec::new();
+            let limit = LARGEST_MIB << 20;
             match file.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
                 true => Err(io::Error::other(format!(
                     "the file is larger than {LARGEST_MIB} MiB; split it"

@@ -168,7 +168,8 @@ impl<'f> Resolver<'f> {
     /// The error continues a sentence that begins with the reference.
     pub(super) fn target(&mut self, from: &Node<'f>, reference: &str) -> Result<Node<'f>, String> {
         let (address, fragment) = uri::split(reference);
-        let (resource, fragment) = (self.resource(from, address)?, uri::decoded(fragment));
+        let resource = self.resource(from, address)?;
+        let fragment = uri::decoded(fragment);
         let index = &self.reached[resource.file];
         let found = match fragment.is_empty() || fragment.starts_with('/') {
             // Some tools put an id on each definition, and still write pointers from the top of the file.

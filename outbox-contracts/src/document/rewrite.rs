@@ -120,7 +120,8 @@ impl<'f> Rewriter<'f, '_> {
                 return true.into();
             }
         };
-        let (mut schema, mut rules) = (Map::new(), Vec::new());
+        let mut schema = Map::new();
+        let mut rules = Vec::new();
         // The names of definitions must not depend on serde_json's feature `preserve_order`.
         for (written, value) in BTreeMap::from_iter(members) {
             let Some(keyword) = drafts::renamed(written, node.schema) else {
@@ -202,7 +203,8 @@ impl<'f> Rewriter<'f, '_> {
                 .map(|(n, part)| child(&format!("{written}/{n}"), part))
                 .collect(),
             (Some(Takes::SchemasByName), Value::Object(parts)) => {
-                let (mut schemas, mut lists) = (Map::new(), Map::new());
+                let mut schemas = Map::new();
+                let mut lists = Map::new();
                 for (name, part) in BTreeMap::from_iter(parts) {
                     match written == "dependencies" && Takes::Names.check(name, part).is_ok() {
                         true => lists.insert(name.clone(), part.clone()),

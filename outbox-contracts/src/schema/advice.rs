@@ -46,7 +46,9 @@ pub(crate) struct Part {
 /// Returns advice on how to fix breaking changes to `schema`. `has_successor` is whether the next version has a schema file.
 #[must_use]
 pub fn advice(schema: &Schema, changes: &[Change], has_successor: bool, accept: &str) -> String {
-    let (title, version, next) = (schema.title(), schema.version, schema.version + 1);
+    let title = schema.title();
+    let version = schema.version;
+    let next = schema.version + 1;
     let mut breaking = changes.iter().filter(|change| change.is_breaking());
     if breaking.all(|change| matches!(change.step, Step::Withdrawn(_))) {
         return format!(

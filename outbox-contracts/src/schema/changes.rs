@@ -99,7 +99,8 @@ impl fmt::Display for Change {
 
 /// Lists the changes from the older schema to the newer one.
 pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
-    let (older, newer) = (&older.clone().derived(), &newer.clone().derived());
+    let older = &older.clone().derived();
+    let newer = &newer.clone().derived();
     let mut changes = Vec::new();
     // Compare the read schemas first, because they show whether a field is optional. Then add the differences that affect only
     // writing.
@@ -108,7 +109,8 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             .iter()
             .map(|change: &Change| change.path.clone())
             .collect();
-        let (old, new) = (&*canonical(old), &*canonical(new));
+        let old = &*canonical(old);
+        let new = &*canonical(new);
         let mut search = Search {
             old,
             new,
@@ -224,7 +226,8 @@ impl Search<'_> {
             return;
         }
         self.open.push(pair);
-        let (old, new) = (normalize(old, self.old), normalize(new, self.new));
+        let old = normalize(old, self.old);
+        let new = normalize(new, self.new);
         match (old.as_slice(), new.as_slice()) {
             ([old], [new]) => self.alternative(old, new, path),
             _ => self.alternatives(&old, &new, path),
@@ -284,7 +287,8 @@ impl Search<'_> {
             let list = schema.get(keyword).and_then(Value::as_array);
             list.cloned().unwrap_or_default()
         };
-        let (old_items, new_items) = (list(old, "prefixItems"), list(new, "prefixItems"));
+        let old_items = list(old, "prefixItems");
+        let new_items = list(new, "prefixItems");
         for at in 0..old_items.len().max(new_items.len()) {
             let path = format!("{path}[{at}]");
             match (old_items.get(at), new_items.get(at)) {
@@ -363,7 +367,8 @@ impl Search<'_> {
         names.sort_unstable();
         names.dedup();
         for keyword in names {
-            let (was, is) = (old.get(keyword), new.get(keyword));
+            let was = old.get(keyword);
+            let is = new.get(keyword);
             let listed = matches!(keyword.as_str(), "enum" | "const")
                 && listed(old).is_some()
                 && listed(new).is_some();

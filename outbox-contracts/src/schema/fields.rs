@@ -37,7 +37,8 @@ impl Schema {
 
 impl Fields {
     pub(crate) fn of(root: &Value) -> Self {
-        let (root, mut fields) = (&*canonical(root), Self::default());
+        let root = &*canonical(root);
+        let mut fields = Self::default();
         fields.add(root, root, "", &[], &mut Vec::new());
         fields
     }

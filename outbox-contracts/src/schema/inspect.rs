@@ -49,7 +49,8 @@ impl Schema {
     ) -> Self {
         let places = places::all(&self.reads, &|payload| subject.decode(payload).is_ok());
         let open_tags = buffered::open_fallbacks(&mut self.reads, subject);
-        let (trace, is_traced) = (Trace::default(), Cell::new(true));
+        let trace = Trace::default();
+        let is_traced = Cell::new(true);
         let decode = |payload: &Value| {
             let violated = subject.decode(payload).ok()?;
             is_traced.set(is_traced.get() && subject.trace(trace.of(payload)));

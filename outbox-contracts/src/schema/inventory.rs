@@ -117,7 +117,8 @@ impl Schema {
     /// numbers their meaning. A `BigDecimal` stays too, because generated code also writes its exponents.
     #[must_use]
     pub fn without_code(&self) -> Self {
-        let (mut schema, mut sites) = (self.clone(), self.inventory().sites);
+        let mut schema = self.clone();
+        let mut sites = self.inventory().sites;
         sites.retain(|site| site.is_known() && (site.unit.is_some() || site.code == "BigDecimal"));
         schema.set_inventory(&Inventory {
             sites,

@@ -54,7 +54,8 @@ impl<'s> Walk<'s> {
         }
         self.open.push(schema);
         self.parts += 1;
-        let (mut alternatives, mut parts) = (1_usize, 1_usize);
+        let mut alternatives = 1_usize;
+        let mut parts = 1_usize;
         let target = schema["$ref"]
             .as_str()
             .and_then(|target| resolve(target, self.root));

@@ -108,7 +108,8 @@ impl Schema {
 
     /// Lists the places at which a newer schema names other code.
     pub(super) fn code_changes(&self, newer: &Self) -> Vec<Change> {
-        let (old, new) = (self.inventory(), newer.inventory());
+        let old = self.inventory();
+        let new = newer.inventory();
         let mut changes = Vec::new();
         for (old, new) in [(old.sites, new.sites), (old.keys, new.keys)] {
             for was in old

@@ -85,7 +85,8 @@ fn and(one: &Normalized, other: &Normalized) -> Option<Normalized> {
                 ours.retain(|value| theirs.contains(value));
             }
             ("type", ours, theirs) => {
-                let (some, others) = (words(ours), words(theirs));
+                let some = words(ours);
+                let others = words(theirs);
                 let allows = |words: &[&str], word: &str| {
                     words.contains(&word) || word == "integer" && words.contains(&"number")
                 };

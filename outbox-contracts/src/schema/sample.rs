@@ -104,7 +104,8 @@ pub(super) fn text(schema: &Normalized) -> String {
     if !known.is_empty() {
         return known.to_owned();
     }
-    let (least, most) = (size(schema, "minLength"), size(schema, "maxLength"));
+    let least = size(schema, "minLength");
+    let most = size(schema, "maxLength");
     let mut text = "text".to_owned();
     while text.len() < least.unwrap_or(0) {
         text.push('x');

@@ -96,10 +96,8 @@ impl Names {
             &format!("{title}{version}"),
             &format!("{}{version}", pascal_case(publisher.message.topic())),
         );
-        let (mut scope, mut new) = (
-            Scope::from([(ROOT.to_owned(), root.clone())]),
-            vec![ROOT.to_owned()],
-        );
+        let mut scope = Scope::from([(ROOT.to_owned(), root.clone())]);
+        let mut new = vec![ROOT.to_owned()];
         let definitions = &publisher.definitions;
         let contents = BTreeMap::from_iter(
             definitions

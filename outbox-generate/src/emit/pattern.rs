@@ -103,7 +103,8 @@ fn write(language: Language, hir: &Hir, classes: &mut Classes) -> Option<String>
         HirKind::Class(class) if class.is_empty() => r"[^\s\S]".to_owned(),
         HirKind::Class(Class::Unicode(class)) => {
             let ranges = String::from_iter(class.iter().map(|r| range(r.start(), r.end())));
-            let (text, next) = (format!("[{ranges}]"), classes.len() + 1);
+            let text = format!("[{ranges}]");
+            let next = classes.len() + 1;
             match class.ranges().len() > SMALL_CLASS {
                 true => format!("{MARK}_CLASS_{}{MARK}", classes.entry(text).or_insert(next)),
                 false => text,

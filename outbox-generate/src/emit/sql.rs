@@ -56,7 +56,8 @@ pub(super) fn statements(language: Language, settings: &Settings) -> Result<Stri
             .skip(1)
             .filter_map(|block| block.split_once('\n'))
         {
-            let (name, mut sql) = (name.trim(), sql.trim().trim_end_matches(';').to_owned());
+            let name = name.trim();
+            let mut sql = sql.trim().trim_end_matches(';').to_owned();
             if (*dialect, name) == (Dialect::Postgres, "insert") {
                 sql = in_transaction(&sql);
                 if settings.wake {

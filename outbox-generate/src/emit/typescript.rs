@@ -60,10 +60,8 @@ pub(super) fn declare(
     Definition { description, shape }: &Definition,
     scope: &Scope,
 ) -> String {
-    let (comment, body) = (
-        TypeScript.comment(description),
-        type_of(shape, scope, false),
-    );
+    let comment = TypeScript.comment(description);
+    let body = type_of(shape, scope, false);
     match shape {
         Shape::Object(_) if body.starts_with('{') => {
             format!("{comment}export interface {name} {body}")

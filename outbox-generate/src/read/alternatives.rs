@@ -134,7 +134,8 @@ impl<'r> Compiler<'r> {
         let only = std::slice::from_ref::<Value>;
         // Each unfinished alternative has its parts so far, and the lists from each of which it must still take one schema.
         let choices = Vec::from_iter(schemas.iter().rev().map(|schema| (only(schema), 0)));
-        let (mut unfinished, mut found) = (vec![(Parts::default(), choices, false)], Vec::new());
+        let mut unfinished = vec![(Parts::default(), choices, false)];
+        let mut found = Vec::new();
         while let Some((mut parts, mut choices, mut has_rules)) = unfinished.pop() {
             let part = match choices.pop() {
                 None => {

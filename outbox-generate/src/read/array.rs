@@ -32,7 +32,8 @@ impl<'r> Compiler<'r> {
                 .iter()
                 .map(|rest| (longest(rest.owners), rest.schema)),
         );
-        let (length, mut prefix) = (longest(&parts.0), Vec::new());
+        let length = longest(&parts.0);
+        let mut prefix = Vec::new();
         let opening = self.opening(parts, None, path);
         let item = loop {
             let n = prefix.len();

@@ -157,7 +157,9 @@ pub(super) fn description(schemas: &[&Value]) -> String {
 impl<'r> Compiler<'r> {
     /// The shape of the values that satisfy all these schemas.
     pub(super) fn shape(&mut self, schemas: &[&'r Value], path: &str) -> Shape {
-        let (path, mut identity, mut schemas) = (&excerpt(path), Identity::new(), schemas.to_vec());
+        let path = &excerpt(path);
+        let mut identity = Identity::new();
+        let mut schemas = schemas.to_vec();
         schemas.dedup();
         schemas.retain(|schema| {
             let matters = |keyword: &String| is_rule(keyword) || keyword.starts_with("x-outbox");
@@ -224,7 +226,8 @@ impl<'r> Compiler<'r> {
 
     /// Like `shape`, but never makes a definition for the value itself.
     pub(super) fn expanded(&mut self, schemas: &[&'r Value], path: &str) -> Shape {
-        let (mut shapes, mut reasons) = (Vec::new(), Vec::new());
+        let mut shapes = Vec::new();
+        let mut reasons = Vec::new();
         let (alternatives, has_one_of) = self.alternatives(schemas, path);
         let is_exclusive = has_one_of && alternatives.len() > 1;
         for alternative in alternatives {

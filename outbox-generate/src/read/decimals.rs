@@ -20,7 +20,8 @@ pub(super) fn corrected(schema: &Value) -> Value {
     // Each place is a JSON Pointer, with the remainder of a field's path.
     let mut places =
         Vec::from_iter(sites.filter_map(|site| Some((String::new(), site["field"].as_str()?))));
-    let (mut corrected, mut visited) = (schema.clone(), BTreeSet::new());
+    let mut corrected = schema.clone();
+    let mut visited = BTreeSet::new();
     while let Some((pointer, path)) = places.pop() {
         let Some(node) = corrected.pointer_mut(&pointer) else {
             continue;

@@ -48,7 +48,8 @@ impl Compiler<'_> {
             typed = Shape::Any;
         }
         let mut reason = "no value is valid; check its `enum` and `const`".to_owned();
-        let (mut plain, mut shapes) = (Vec::new(), Vec::new());
+        let mut plain = Vec::new();
+        let mut shapes = Vec::new();
         for value in values {
             let text = value.to_string();
             self.spend_on(&text, path);

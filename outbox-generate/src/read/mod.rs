@@ -224,10 +224,8 @@ impl fmt::Display for Message {
 }
 
 fn header_errors(file: &Value) -> Vec<String> {
-    let (topic, mut errors) = (
-        file["x-outbox-topic"].as_str().unwrap_or_default(),
-        Vec::new(),
-    );
+    let topic = file["x-outbox-topic"].as_str().unwrap_or_default();
+    let mut errors = Vec::new();
     let is_allowed = |c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_' | '.');
     if !(1..=255).contains(&topic.len())
         || !topic.chars().all(is_allowed)

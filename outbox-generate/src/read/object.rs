@@ -83,7 +83,8 @@ impl<'r> Unnamed<'_, 'r> {
 
 impl<'r> Compiler<'r> {
     pub(super) fn object(&mut self, parts: &Parts<'r>, path: &str) -> Satisfiable {
-        let (declared, unnamed) = (self.declared(parts, path), self.unnamed(parts, path));
+        let declared = self.declared(parts, path);
+        let unnamed = self.unnamed(parts, path);
         let is_map = declared.values().all(|field| field.schemas.is_empty());
         let others = &format!("{path}.*");
         // With a second schema, references are expanded, so the shape can be used at once.
@@ -187,10 +188,8 @@ impl<'r> Compiler<'r> {
         }: Declared<'r>,
         path: &str,
     ) -> Field {
-        let (shape, description) = (
-            self.shape(&schemas, &format!("{path}.{name}")),
-            description(&schemas),
-        );
+        let shape = self.shape(&schemas, &format!("{path}.{name}"));
+        let description = description(&schemas);
         let default = schemas
             .iter()
             .find_map(|schema| schema.get("default"))

@@ -23,7 +23,9 @@ const MOST_STATES: usize = 1_000_000;
 impl Compiler<'_> {
     pub(super) fn text(&mut self, parts: &Parts<'_>, path: &str) -> Satisfiable {
         let texts = |keyword| BTreeSet::from_iter(parts.all(keyword).filter_map(Value::as_str));
-        let (units, formats, sources) = (texts(UNIT), texts("format"), texts("pattern"));
+        let units = texts(UNIT);
+        let formats = texts("format");
+        let sources = texts("pattern");
         let mut size = numbers::size(parts, ["minLength", "maxLength"])?;
         if units.len() > 1 {
             self.error(

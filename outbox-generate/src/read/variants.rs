@@ -28,7 +28,8 @@ pub(super) fn union(mut shapes: Vec<Shape>) -> Shape {
 impl Compiler<'_> {
     /// serde does not fall back to the variant with `#[serde(other)]` if it knows the tag. Returns whether there is such a variant.
     pub(super) fn reserve_tags(&mut self, variants: &mut [Shape], path: &str) -> bool {
-        let (mut tags, mut open) = (Vec::new(), Vec::new());
+        let mut tags = Vec::new();
+        let mut open = Vec::new();
         let has_open_name = variants
             .iter()
             .any(|shape| matches!(shape, Shape::Text { taken: Some(_), .. }));
@@ -87,7 +88,9 @@ pub(super) fn tag_referenced(definitions: &mut Definitions) {
 
 /// Whether types, constants and tags show that no value matches two alternatives.
 pub(super) fn are_distinct(shapes: &[&Shape]) -> bool {
-    let (mut kinds, mut constants, mut objects) = (Vec::new(), Vec::new(), Vec::new());
+    let mut kinds = Vec::new();
+    let mut constants = Vec::new();
+    let mut objects = Vec::new();
     for shape in shapes {
         match shape {
             Shape::Literal(values) => constants.extend(values),

@@ -121,7 +121,9 @@ fn with_unpublished(
     path: &str,
     reads: &Definitions,
 ) -> Result<Option<Shape>, String> {
-    let (mut values, mut objects, mut shapes) = (HashSet::new(), BTreeMap::new(), Vec::new());
+    let mut values = HashSet::new();
+    let mut objects = BTreeMap::new();
+    let mut shapes = Vec::new();
     for shape in variants(written) {
         match shape {
             Shape::Literal(listed) => values.extend(listed),

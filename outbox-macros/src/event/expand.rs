@@ -72,14 +72,13 @@ fn messages(event: &Event, allow: &TokenStream) -> TokenStream {
         wrapped,
         ..
     } = event;
-    let (span, message) = (over(ident), ours("outbox_message"));
+    let span = over(ident);
+    let message = ours("outbox_message");
     let private = krate.private(span);
-    let (mut variants, mut wrappers, mut to_list, mut to_decode) = (
-        Vec::new(),
-        Vec::new(),
-        TokenStream::new(),
-        TokenStream::new(),
-    );
+    let mut variants = Vec::new();
+    let mut wrappers = Vec::new();
+    let mut to_list = TokenStream::new();
+    let mut to_decode = TokenStream::new();
     for Wrapped {
         variant,
         member,
@@ -90,7 +89,8 @@ fn messages(event: &Event, allow: &TokenStream) -> TokenStream {
         if matches!(inner, Type::TraitObject(_)) {
             return TokenStream::new();
         }
-        let (mut listed, mut value) = (quote!(#inner), quote!(#message));
+        let mut listed = quote!(#inner);
+        let mut value = quote!(#message);
         if text(ty) != text(inner) {
             listed = quote_spanned!(span=> #private::Pointee<#inner>);
             value = quote_spanned!(span=> <#ty as ::core::convert::From<#inner>>::from(#message.0));
@@ -142,7 +142,8 @@ fn lint_variants(event: &Event) -> Option<TokenStream> {
         .iter()
         .map(|wrapped| (&wrapped.variant, unboxed(&wrapped.ty)));
     let variants = Vec::from_iter(variants.filter(|(_, ty)| !has_word(ty, &parameters)));
-    let (span, all) = (over(ident), ours("OUTBOX_VARIANTS"));
+    let span = over(ident);
+    let all = ours("OUTBOX_VARIANTS");
     let private = krate.private(span);
     let types = variants.iter().map(|(_, ty)| all_emitted(quote!(#ty)));
     let warnings = variants

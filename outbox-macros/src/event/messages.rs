@@ -40,7 +40,8 @@ impl Messages<'_> {
         bounds: &TokenStream,
         wrappers: impl Iterator<Item = TokenStream>,
     ) -> TokenStream {
-        let (span, stored) = (over(self.ident), ours("outbox_stored"));
+        let span = over(self.ident);
+        let stored = ours("outbox_stored");
         let private = self.krate.private(span);
         let arms = self.variants.iter().zip(wrappers).enumerate().map(|(index, ((_, ty), wrap))| {
             quote_spanned!(span=> #index => #stored.decode::<#ty, _>(#wrap),)
@@ -84,7 +85,8 @@ impl Messages<'_> {
             ..
         } = self;
         let span = over(ident);
-        let (private, name) = (krate.private(span), Ident::new(name, span));
+        let private = krate.private(span);
+        let name = Ident::new(name, span);
         let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
         let given = where_clause.map(|clause| &clause.predicates);
         quote_spanned! {span=>

@@ -95,7 +95,8 @@ pub(super) fn check(
     );
     let mut messages = Vec::new();
     for (index, (variant, mut own)) in item.variants.iter().zip(variants).enumerate() {
-        let (name, mut all) = (&variant.ident, common.clone());
+        let name = &variant.ident;
+        let mut all = common.clone();
         refuse_serde(variant, errors);
         let [has_own_name, has_own_topic] = ["name", "topic"].map(|arg| own.get(arg).is_some());
         if !has_own_topic {
@@ -244,7 +245,8 @@ pub(super) fn options(attrs: &[Attribute], name: &str) -> Vec<Meta> {
 
 /// Converts `LineAdded` to `line_added`, and `KYCPassed` to `kyc_passed`. Topics are stored, so the result must never change.
 fn snake_case(name: &str) -> String {
-    let (letters, mut snake) = (Vec::from_iter(name.chars()), String::new());
+    let letters = Vec::from_iter(name.chars());
+    let mut snake = String::new();
     for (at, letter) in letters.iter().enumerate() {
         let ends_acronym = letters.get(at + 1).is_some_and(|next| next.is_lowercase());
         if at > 0

@@ -20,12 +20,16 @@ pub(super) fn expand(event: &Event) -> TokenStream {
         sealed,
         messages,
     } = event;
-    let (ident, generics, span) = (&item.ident, &item.generics, over(&item.ident));
+    let ident = &item.ident;
+    let generics = &item.generics;
+    let span = over(&item.ident);
     let mut allow = lint::allows(&item.attrs);
     allow.extend(
         span::has_word(item, &["deprecated"]).then(|| quote_spanned!(span=> #[allow(deprecated)])),
     );
-    let (mut tokens, mut arms, mut variants) = (TokenStream::new(), Vec::new(), Vec::new());
+    let mut tokens = TokenStream::new();
+    let mut arms = Vec::new();
+    let mut variants = Vec::new();
     for (index, (variant, message)) in item.variants.iter().zip(messages).enumerate() {
         let name = &message.ident;
         tokens.extend(structs::expand(event, variant, message));
@@ -71,7 +75,8 @@ fn publication(
     Variant { ident, fields, .. }: &Variant,
     message: &Ident,
 ) -> TokenStream {
-    let (span, private) = (over(ident), event.krate.private(over(ident)));
+    let span = over(ident);
+    let private = event.krate.private(over(ident));
     let members = Vec::from_iter(fields.members());
     let names = Vec::from_iter((0..fields.len()).map(|n| ours(&format!("outbox_field_{n}"))));
     let copies = fields.iter().zip(&names).map(|(field, name)| {
@@ -82,8 +87,11 @@ fn publication(
 }
 
 fn conversions(event: &Event, variant: &Variant, message: &Ident) -> Vec<TokenStream> {
-    let (event, ident, members) = (&event.item.ident, &variant.ident, variant.fields.members());
-    let (span, value) = (over(ident), ours("_outbox_message"));
+    let event = &event.item.ident;
+    let ident = &variant.ident;
+    let members = variant.fields.members();
+    let span = over(ident);
+    let value = ours("_outbox_message");
     let mut items = vec![quote_spanned! {span=>
         impl ::core::convert::From<#message> for #event {
             fn from(#value: #message) -> Self {
@@ -108,11 +116,13 @@ fn conversions(event: &Event, variant: &Variant, message: &Ident) -> Vec<TokenSt
 fn checks(Event { krate, item, .. }: &Event, variant: &Variant, index: usize) -> Vec<TokenStream> {
     let function = |name: &'static str| {
         move |span| {
-            let (private, name) = (krate.private(span), Ident::new(name, span));
+            let private = krate.private(span);
+            let name = Ident::new(name, span);
             quote_spanned!(span=> #private::#name)
         }
     };
-    let (event, private) = (&item.ident, krate.private(over(&item.ident)));
+    let event = &item.ident;
+    let private = krate.private(over(&item.ident));
     let own_topic = span::const_assert(
         &variant.ident,
         function("assert_own_topic"),

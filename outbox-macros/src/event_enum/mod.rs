@@ -41,7 +41,8 @@ pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
         &mut errors,
     );
     let span = emitted(Span::call_site());
-    let (private, carrier) = (krate.private(span), ours(CARRIER));
+    let private = krate.private(span);
+    let carrier = ours(CARRIER);
     let (first, rest) = message::split(item, &input.attrs);
     let conditional = conditional(&input);
     quote_spanned!(span=> #first #[derive(#private::EventEnum)] #[outbox(#carrier(#conditional #args))] #rest)

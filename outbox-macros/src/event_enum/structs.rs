@@ -14,17 +14,14 @@ use crate::{
 const DERIVES: [&str; 3] = ["Debug", "PartialEq", "Eq"];
 
 pub(super) fn expand(event: &Event, variant: &Variant, message: &Message) -> TokenStream {
-    let (Message { ident, args, .. }, span) = (message, over(&variant.ident));
-    let (krate, vis, of_enum) = (
-        event.krate.at(span),
-        span::visibility(&event.item.vis),
-        &event.item.attrs,
-    );
-    let (is_tuple, event_name, variant_of) = (
-        matches!(variant.fields, Fields::Unnamed(_)),
-        &event.item.ident,
-        ours(VARIANT_OF),
-    );
+    let Message { ident, args, .. } = message;
+    let span = over(&variant.ident);
+    let krate = event.krate.at(span);
+    let vis = span::visibility(&event.item.vis);
+    let of_enum = &event.item.attrs;
+    let is_tuple = matches!(variant.fields, Fields::Unnamed(_));
+    let event_name = &event.item.ident;
+    let variant_of = ours(VARIANT_OF);
     let has = |name| {
         variant
             .fields
@@ -53,7 +50,8 @@ pub(super) fn expand(event: &Event, variant: &Variant, message: &Message) -> Tok
     let runs_validator =
         (derives_validator || nested.is_some()).then(|| quote_spanned!(span=> validator,));
 
-    let (allows, own) = (named(of_enum, &["allow"]), named(&variant.attrs, &copied));
+    let allows = named(of_enum, &["allow"]);
+    let own = named(&variant.attrs, &copied);
     let docs = (!variant.attrs.iter().any(|attr| attr.path().is_ident("doc"))).then(|| {
         let text = format!(
             "The message of `{}::{}`.",
@@ -71,12 +69,10 @@ pub(super) fn expand(event: &Event, variant: &Variant, message: &Message) -> Tok
     let serde = serde(of_enum, variant);
     copied.extend(["serde", "outbox"]);
     let fields = variant.fields.iter().map(|field| {
-        let (attrs, name, colon, ty) = (
-            named(&field.attrs, &copied),
-            &field.ident,
-            field.colon_token,
-            &field.ty,
-        );
+        let attrs = named(&field.attrs, &copied);
+        let name = &field.ident;
+        let colon = field.colon_token;
+        let ty = &field.ty;
         quote!(#attrs #vis #name #colon #ty)
     });
     // A unit variant has the payload `{}`, so that it can gain optional fields.

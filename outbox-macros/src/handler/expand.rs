@@ -86,7 +86,8 @@ fn impls(
     };
     let state = ours("OutboxStateOfTheRouter");
     let bounds = rest.iter().map(|argument| {
-        let (ty, span) = (&argument.ty, over(&argument.ty));
+        let ty = &argument.ty;
+        let span = over(&argument.ty);
         let (krate, private) = (krate.at(span), krate.private(span));
         match is_batch {
             true => quote_spanned!(span=> #ty: #private::FromState<#state>),
@@ -276,7 +277,8 @@ pub(super) fn outcome(
     };
     if let Some(path) = on_error {
         let span = over(path);
-        let (private, [decide, ..]) = (krate.private(span), names(span));
+        let private = krate.private(span);
+        let [decide, ..] = names(span);
         return quote_spanned!(span=> #private::#decide(#future.await, #path));
     }
     match output {
@@ -287,12 +289,14 @@ pub(super) fn outcome(
         }
         Output::Type(ty) => {
             let span = over(ty);
-            let (private, [_, trait_, into]) = (krate.private(span), names(span));
+            let private = krate.private(span);
+            let [_, trait_, into] = names(span);
             quote_spanned!(span=> <#ty as #private::#trait_>::#into(#future.await))
         }
         Output::Opaque(span) => {
             let span = emitted(*span);
-            let (private, [_, trait_, into]) = (krate.private(span), names(span));
+            let private = krate.private(span);
+            let [_, trait_, into] = names(span);
             quote_spanned!(span=> #private::#trait_::#into(#future.await))
         }
         Output::Future(ty) => {

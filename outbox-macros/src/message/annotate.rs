@@ -29,7 +29,8 @@ pub(super) fn derives(
         return TokenStream::new();
     };
     let span = emitted(Span::call_site());
-    let (private, carrier) = (krate.private(span), ours(CARRIER));
+    let private = krate.private(span);
+    let carrier = ours(CARRIER);
     let derive = schema_derive(&input.attrs, krate, span, errors);
     let is_transparent = mentions(&input.attrs, &["transparent"]);
     // Any attribute would change the title in the schema file of a transparent message.

@@ -86,7 +86,8 @@ impl File {
         let Document {
             schema, sources, ..
         } = outbox_contracts::schema::Schema::load(folder, &name, file::text).map_err(wrong)?;
-        let (topic, version) = (schema.topic, schema.version);
+        let topic = schema.topic;
+        let version = schema.version;
         let other_topic = match &message.topic {
             Some(Topic::Literal(literal)) => literal.value() != topic,
             // The generated test compares the value of a constant.
@@ -221,10 +222,8 @@ fn known<'f>(
         .find_map(find)
         .filter(|_| !field.attrs.skip_deserializing());
     covered.extend(written);
-    let (written, read) = (
-        written.filter(|_| role.publishes()),
-        read.filter(|_| role.reads()),
-    );
+    let written = written.filter(|_| role.publishes());
+    let read = read.filter(|_| role.reads());
     match role {
         Role::Reader => read,
         Role::Publisher => written,
@@ -257,7 +256,9 @@ fn kind(
     };
     let (written, always) = property(&file.writes);
     let (read, wanted) = property(&file.reads);
-    let (of_file, role_reads, role_publishes) = (&file.name, role.reads(), role.publishes());
+    let of_file = &file.name;
+    let role_reads = role.reads();
+    let role_publishes = role.publishes();
     let krate = &message.krate;
     let span = over(ty);
     let private = krate.private(span);

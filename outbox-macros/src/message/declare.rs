@@ -44,7 +44,8 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
     let mut silent = Errors::default();
     let mut args = Args::parse(carrier.tokens.clone(), "", ARGUMENTS, &mut silent);
     let krate = Krate::from_args(&mut args, &mut silent);
-    let (span, is_generic) = (over(&input.ident), !input.generics.params.is_empty());
+    let span = over(&input.ident);
+    let is_generic = !input.generics.params.is_empty();
     let private = krate.private(span);
     let mut declaration = Declaration {
         krate: &krate,
@@ -63,7 +64,8 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
         declaration.whole(&container, &args);
         declaration.contents(&container);
     }
-    let (fields, mut errors) = (described_fields(&mut input), Errors::default());
+    let fields = described_fields(&mut input);
+    let mut errors = Errors::default();
     for field in &fields {
         require_schema(field, &mut errors);
     }
@@ -71,14 +73,16 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
         .into_iter()
         .filter(|field| !is_generic && !mentions(&field.attrs, &["with"]));
     let assertions = TokenStream::from_iter(fields.map(|field| {
-        let (ty, private) = (&field.ty, krate.private(over(&field.ty)));
+        let ty = &field.ty;
+        let private = krate.private(over(&field.ty));
         quote_spanned!(over(ty)=> #private::assert_schema::<#ty>();)
     }));
-    let (parts, names) = (json!(declaration.parts).to_string(), declaration.names);
+    let parts = json!(declaration.parts).to_string();
+    let names = declaration.names;
     let allow =
         has_word(&input, &["deprecated"]).then(|| quote_spanned!(span=> #[allow(deprecated)]));
-    let (ident, (impl_generics, type_generics, bounds)) =
-        (&input.ident, input.generics.split_for_impl());
+    let ident = &input.ident;
+    let (impl_generics, type_generics, bounds) = input.generics.split_for_impl();
     quote_spanned! {span=>
         #errors
         #tracked
@@ -103,7 +107,8 @@ struct Declaration<'k> {
 
 impl Declaration<'_> {
     fn whole(&mut self, container: &Container<'_>, args: &Args) {
-        let (attrs, ident) = (&container.attrs, &container.ident);
+        let attrs = &container.attrs;
+        let ident = &container.ident;
         let mut functions = Vec::new();
         let mut add =
             |kind: &str, text: String| functions.push(json!({ "kind": kind, "text": text }));
@@ -212,9 +217,11 @@ impl Declaration<'_> {
         let prefix = whole["path"].as_str().unwrap_or_default();
         let mut index = 0;
         for field in fields {
-            let (attrs, original) = (&field.attrs, &field.original.attrs);
+            let attrs = &field.attrs;
+            let original = &field.original.attrs;
             let is_skipped = attrs.skip_serializing() && attrs.skip_deserializing();
-            let (mut part, mut functions) = (whole.clone(), Vec::new());
+            let mut part = whole.clone();
+            let mut functions = Vec::new();
             if !is_skipped {
                 part["ty"] = self.type_name(field.ty).into();
                 functions.extend(
@@ -267,10 +274,8 @@ impl Declaration<'_> {
 
     fn function(&mut self, kind: &str, path: &ExprPath, ty: &Type) -> Value {
         let span = over(ty);
-        let (private, [function, value]) = (
-            self.krate.private(span),
-            ["outbox_function", "outbox_value"].map(ours),
-        );
+        let private = self.krate.private(span);
+        let [function, value] = ["outbox_function", "outbox_value"].map(ours);
         // The call is never made. It only lets the compiler infer the function's type arguments.
         let call = match kind {
             "serialize" => {

@@ -126,7 +126,8 @@ pub(super) fn unread_warning(message: &Message) -> TokenStream {
         event,
         ..
     } = message;
-    let (span, private) = (over(ident), krate.private(over(ident)));
+    let span = over(ident);
+    let private = krate.private(over(ident));
     let earlier = message
         .from
         .iter()
@@ -141,7 +142,9 @@ pub(super) fn unread_warning(message: &Message) -> TokenStream {
     // A publisher's type is never read here, and a reader's type is never published.
     match message.role {
         Some(Role::Reader) => {
-            let (at, allow, earlier) = (krate.at(span), reader.allow, reader.always_used());
+            let at = krate.at(span);
+            let allow = reader.allow;
+            let earlier = reader.always_used();
             let viewed = unread::topic_used(
                 &quote_spanned!(span=> <#ident as #at::Message>::TOPIC),
                 span,
@@ -214,7 +217,8 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
 
 /// The lint attributes for the generated items. Uses of a deprecated message should warn, but its generated impls should not.
 pub(super) fn allow(message: &Message) -> TokenStream {
-    let (span, allows) = (over(&message.ident), &message.allows);
+    let span = over(&message.ident);
+    let allows = &message.allows;
     let deprecated = message
         .deprecated
         .then(|| quote_spanned!(span=> #[allow(deprecated)]));
@@ -331,7 +335,8 @@ fn key(message: &Message, key: &Key, this: &proc_macro2::Ident) -> TokenStream {
             }
         }
         Key::Function(path) => {
-            let (private, whole) = (krate.private(over(path)), whole(message, this));
+            let private = krate.private(over(path));
+            let whole = whole(message, this);
             quote_spanned!(over(path)=> #private::key_of_message(#path(#whole)))
         }
         Key::Field(field) => {

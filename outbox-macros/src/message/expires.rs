@@ -23,7 +23,8 @@ pub(super) struct Expires {
 
 impl Expires {
     pub(super) fn parse(args: &mut Args, errors: &mut Errors) -> Option<Self> {
-        let (expires, then) = (args.take("expires"), args.take("then"));
+        let expires = args.take("expires");
+        let then = args.take("then");
         let deletes = then.as_ref().map(|then| errors.ok(deletes(then)));
         let Some(expires) = expires else {
             if let Some(then) = then.filter(|_| !args.saw_wrong()) {
@@ -47,7 +48,8 @@ impl Expires {
         let Self { at, after, deletes } = self;
         let span = over(at);
         let private = krate.private(span);
-        let (seconds, nanos) = (after.as_secs(), after.subsec_nanos());
+        let seconds = after.as_secs();
+        let nanos = after.subsec_nanos();
         quote_spanned! {span=>
             const EXPIRES: #private::Option<#private::Expires> =
                 #private::Some(#private::Expires::new(::core::time::Duration::new(#seconds, #nanos), #deletes));

@@ -26,7 +26,8 @@ impl Order {
         };
         let is_named =
             |expr: &Expr, name| matches!(expr, Expr::Path(path) if path.path.is_ident(name));
-        let (mut passes, mut group) = (false, None);
+        let mut passes = false;
+        let mut group = None;
         for option in &options {
             match option {
                 pass if is_named(pass, "pass") && !passes => passes = true,

@@ -267,10 +267,8 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
 /// Shows in the compiler's output, and in that of `cargo test`, that a message's schema test is missing. Other builds need no test.
 fn ignored_test(ident: &Ident, missing: &str) -> TokenStream {
     let span = over(ident);
-    let (name, warning) = (
-        format_ident!("outbox_schema_of_{}", snake(ident), span = span),
-        lint::warn_about_setup(ident, missing),
-    );
+    let name = format_ident!("outbox_schema_of_{}", snake(ident), span = span);
+    let warning = lint::warn_about_setup(ident, missing);
     quote_spanned! {span=>
         #[cfg(test)]
         #warning

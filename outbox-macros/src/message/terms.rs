@@ -36,8 +36,10 @@ pub(super) fn items(message: &Message, item: &DeriveInput) -> TokenStream {
     if !nested.is_empty() {
         terms["nested"] = json!(nested);
     }
-    let (terms, span) = (terms.to_string(), over(&message.ident));
-    let (krate, private) = (message.krate.at(span), message.krate.private(span));
+    let terms = terms.to_string();
+    let span = over(&message.ident);
+    let krate = message.krate.at(span);
+    let private = message.krate.private(span);
     let rules = message.garde.as_ref().map(|derive| {
         // The same span as in `validate`, so that rustc reports a missing feature only once.
         let private_of_derive = message.krate.private(over(derive));
@@ -144,7 +146,8 @@ fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(Str
                 (true, "") => name.to_owned(),
                 (true, _) => format!("{whole}.{name}"),
             };
-            let (names, aliases) = (field.attrs.name(), field.attrs.aliases());
+            let names = field.attrs.name();
+            let aliases = field.attrs.aliases();
             let own = path(&names.deserialize_name().value);
             let is_hidden = is_buffered
                 || own.is_empty()
@@ -180,7 +183,8 @@ fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(Str
 fn unknown_types(tokens: TokenStream) -> Vec<String> {
     const KNOWN: &str = "bool char str f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize static Self \
         Arc BTreeMap BTreeSet Box Cow HashMap HashSet Option String Vec VecDeque NaiveDate Utc Uuid";
-    let (mut names, mut tokens) = (Vec::new(), tokens.into_iter().peekable());
+    let mut names = Vec::new();
+    let mut tokens = tokens.into_iter().peekable();
     while let Some(token) = tokens.next() {
         let is_module =
             matches!(tokens.peek(), Some(TokenTree::Punct(next)) if next.as_char() == ':');

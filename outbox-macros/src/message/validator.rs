@@ -58,7 +58,8 @@ pub(super) fn statement(message: &Message, this: &Ident) -> Option<TokenStream> 
     let Validator::On(at) = &message.validator else {
         return None;
     };
-    let (span, private) = (over(at), message.krate.private(over(at)));
+    let span = over(at);
+    let private = message.krate.private(over(at));
     Some(
         quote_spanned!(span=> #private::from_validator(<Self as ::validator::Validate>::validate(#this))?;),
     )

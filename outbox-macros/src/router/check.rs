@@ -122,7 +122,8 @@ fn settings(entry: &Entry, errors: &mut Errors) -> Settings {
 }
 
 fn receptions(received: Vec<Received>, errors: &mut Errors) -> Vec<Reception> {
-    let (mut receptions, mut names) = (Vec::new(), HashSet::new());
+    let mut receptions = Vec::new();
+    let mut names = HashSet::new();
     for entry in received {
         let name = format!("{} from {}", text(&entry.message), text(&entry.source.path));
         if entry.attrs.is_empty() && !names.insert(name.clone()) {

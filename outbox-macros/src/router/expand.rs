@@ -188,7 +188,8 @@ impl Line {
         let Entry {
             attrs, path, topic, ..
         } = entry;
-        let (cfg, span) = (all(attrs), over(path));
+        let cfg = all(attrs);
+        let span = over(path);
         let private = krate.private(span);
         let sink = &sink.path;
         let what = match topic {
@@ -207,10 +208,8 @@ impl Line {
                 ))
             }
         });
-        let (policy, subscribed) = (
-            settings.policy.expand(krate, &private),
-            settings.policy.info(),
-        );
+        let policy = settings.policy.expand(krate, &private);
+        let subscribed = settings.policy.info();
         let info = Ident::new(&format!("OUTBOX_FORWARD_{n}"), span);
         let types = match topic {
             Some(topic) => quote_spanned!(span=> #private::Types::topic(#topic)),
@@ -247,13 +246,15 @@ fn check_circles(
     krate: &Krate,
 ) -> Option<TokenStream> {
     let span = emitted(Span::call_site());
-    let (private, forwards) = (krate.private(span), ours("outbox_forwards"));
+    let private = krate.private(span);
+    let forwards = ours("outbox_forwards");
     let checked = receptions
         .iter()
         .enumerate()
         .filter(|(_, reception)| !reception.forward_back);
     let checks = Vec::from_iter(checked.map(|(n, Reception { entry, name, .. })| {
-        let (cfg, types) = (all(&entry.attrs), types_of("receive", n));
+        let cfg = all(&entry.attrs);
+        let types = types_of("receive", n);
         let broker = lint::probe(&entry.source.path, "SOURCE_BROKER", krate);
         quote_spanned!(span=> #cfg #private::assert_not_forwarded_back(#types, #name, #broker, #forwards);)
     }));
@@ -281,7 +282,9 @@ fn reception(n: usize, reception: &Reception, krate: &Krate) -> TokenStream {
         decode,
         forward_back,
     } = reception;
-    let (cfg, message, source) = (all(&entry.attrs), &entry.message, &entry.source.path);
+    let cfg = all(&entry.attrs);
+    let message = &entry.message;
+    let source = &entry.source.path;
     let span = over(source);
     let private = krate.private(span);
     let [version, body] = ["outbox_version", "outbox_body"].map(ours);

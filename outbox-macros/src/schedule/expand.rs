@@ -35,7 +35,8 @@ fn recurring(entry: &Entry, krate: &Krate) -> TokenStream {
         zone,
         catch_up,
     } = entry;
-    let (cfg, catch_up) = (all(attrs), catch_up.is_some());
+    let cfg = all(attrs);
+    let catch_up = catch_up.is_some();
     let at = quote_spanned!(location(pattern.span())=> ::core::concat!(::core::file!(), ":", ::core::line!()));
     match what {
         Subject::Topic(topic) => {

@@ -13,7 +13,8 @@ fn an_expansion_is_at_most_twice_as_long_as_written_by_hand() {
         ("from_ref", from_ref()),
     ];
     for (name, (expanded, by_hand)) in pairs {
-        let (ours, theirs) = (count(samples::without_contracts(expanded)), count(by_hand));
+        let ours = count(samples::without_contracts(expanded));
+        let theirs = count(by_hand);
         println!(
             "{name}: {ours} tokens, by hand {theirs}: {:.2} times",
             ours as f64 / theirs as f64

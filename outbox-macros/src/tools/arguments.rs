@@ -88,7 +88,9 @@ fn section(page: &'static str, heading: &str) -> &'static str {
 /// Turns a row of a table into a paragraph, if its first cell has the name.
 fn describe(row: &str, name: &str) -> Option<String> {
     let mut cells = row.strip_prefix('|')?.split('|').map(str::trim);
-    let (forms, purpose, default) = (cells.next()?, cells.next()?, cells.next()?);
+    let forms = cells.next()?;
+    let purpose = cells.next()?;
+    let default = cells.next()?;
     let outside_quotes = forms.split('"').step_by(2);
     outside_quotes
         .flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && c != '_'))

@@ -39,7 +39,8 @@ impl Mentions {
     pub(super) fn under(&mut self, attrs: &[Attribute], collect: impl FnOnce(&mut Self)) {
         let outer = std::mem::take(&mut self.statements);
         collect(self);
-        let (inner, cfgs) = (std::mem::replace(&mut self.statements, outer), cfgs(attrs));
+        let inner = std::mem::replace(&mut self.statements, outer);
+        let cfgs = cfgs(attrs);
         self.push(quote!(#cfgs let _ = { #inner };));
     }
 
@@ -118,7 +119,8 @@ impl Mentions {
         words: impl IntoIterator<Item = Option<&'a TokenTree>>,
     ) {
         let known = place.names().into_iter().map(|name| {
-            let (tooltip, name) = (place.tooltip(name), Ident::new(name, Span::call_site()));
+            let tooltip = place.tooltip(name);
+            let name = Ident::new(name, Span::call_site());
             quote!(#[doc = #tooltip] pub struct #name;)
         });
         let words = words.into_iter().map(|word| match word {

@@ -161,14 +161,16 @@ pub(crate) fn handler_attribute(args: TokenStream, item: TokenStream) -> TokenSt
     if *TOOL != Tool::Editor {
         return handler::attribute(args, item);
     }
-    let (mut mentions, mut errors) = (Mentions::default(), Errors::default());
+    let mut mentions = Mentions::default();
+    let mut errors = Errors::default();
     mentions.arguments(Place::Handler, args.clone());
     let marker = handler::checked(args, item.clone(), &mut errors).and_then(|handler| {
         let name = handler
             .name
             .as_ref()
             .filter(|name| **name != handler.function)?;
-        let (docs, vis) = (summary::of_marker(&handler), &handler.vis);
+        let docs = summary::of_marker(&handler);
+        let vis = &handler.vis;
         Some(quote!(#docs #vis struct #name;))
     });
     quote!(#mentions #item #marker #errors)
@@ -178,7 +180,8 @@ pub(crate) fn router(input: TokenStream) -> TokenStream {
     if *TOOL != Tool::Editor {
         return crate::router::router(input);
     }
-    let (mentions, mut errors) = (router::mentions(input.clone()), Errors::default());
+    let mentions = router::mentions(input.clone());
+    let mut errors = Errors::default();
     let krate = crate::router::checked(input, &mut errors).krate;
     let private = krate.private(Span::call_site());
     quote!({ #mentions #errors #private::Router::new(&[], &[], &[]) })

@@ -10,7 +10,8 @@ use super::{
 };
 
 pub(super) fn mentions(input: TokenStream) -> Mentions {
-    let (mut mentions, tokens) = (Mentions::default(), Vec::from_iter(input));
+    let mut mentions = Mentions::default();
+    let tokens = Vec::from_iter(input);
     let mut sections = tokens.split(|token| is_punct(token, ';'));
     let mut first = sections.next().unwrap_or_default();
     if let [TokenTree::Ident(name), equals, path @ ..] = first

@@ -110,7 +110,8 @@ fn summary(args: &TokenStream, [mut keys, tenants]: [Vec<Mark>; 2], end: &str) -
         let text = format!(" Topic {topic}, version {version}, {key}, {order}{expiry}.{end}");
         parse_quote!(#[cfg_attr(#condition, doc = #text)])
     };
-    let (has_key, has_tenant) = (any(&keys), any(&tenants));
+    let has_key = any(&keys);
+    let has_tenant = any(&tenants);
     let mut lines = vec![line(quote!(not(#has_key)), "no key", None)];
     for Mark { field, condition } in keys {
         let key = format!("key {field}");

@@ -36,7 +36,8 @@ fn in_braces(tokens: TokenStream) -> TokenStream {
 
 /// Tries a type after each field that ends with a colon or a name.
 fn with_missing_type(fields: TokenStream) -> Option<TokenStream> {
-    let (tokens, ty) = (Vec::from_iter(fields), ours(PLACEHOLDER));
+    let tokens = Vec::from_iter(fields);
+    let ty = ours(PLACEHOLDER);
     let ends =
         (1..=tokens.len()).filter(|at| tokens.get(*at).is_none_or(|next| is_punct(next, ',')));
     let mut candidates = ends.filter_map(|end| {

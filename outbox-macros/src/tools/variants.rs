@@ -58,10 +58,12 @@ pub(super) fn for_references(tokens: &TokenStream) -> TokenStream {
         .filter(|(variant, _)| !is_conditional(variant))
         .map(|(variant, message)| {
             let fields = variant.fields.iter().filter_map(|field| {
-                let (cfgs, name) = (cfgs(&field.attrs), field.ident.as_ref()?);
+                let cfgs = cfgs(&field.attrs);
+                let name = field.ident.as_ref()?;
                 Some(quote!(#cfgs let _ = &outbox_message.#name;))
             });
-            let (cfgs, name) = (cfgs(&variant.attrs), &variant.ident);
+            let cfgs = cfgs(&variant.attrs);
+            let name = &variant.ident;
             let message = named_at(&message.ident, Span::call_site());
             let alias = (message != *name).then(|| quote!(use #message as #name;));
             let link = unlisted(

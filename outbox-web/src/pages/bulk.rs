@@ -193,7 +193,8 @@ pub(crate) async fn progress(
 ) -> Result<Markup, Failure> {
     let change = Change::of(&fields, &visit)?;
     let filter = Filter::unpacked(fields.text("filter"));
-    let (at, all) = (Moment::of(&fields), fields.number("count"));
+    let at = Moment::of(&fields);
+    let all = fields.number("count");
     let left = left(&app, &change, &filter, at).await?;
     let done = all.saturating_sub(left);
     let title = match (change.verb, left) {

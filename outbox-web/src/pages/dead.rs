@@ -53,7 +53,8 @@ pub(crate) async fn by_form(
 }
 
 async fn list(app: &App, visit: &Visit, filter: &Filter, number: usize) -> Result<Markup, Failure> {
-    let (first, next) = (number * PAGE, (number + 1) * PAGE);
+    let first = number * PAGE;
+    let next = (number + 1) * PAGE;
     // Fetch one extra row to find out whether there is another page.
     let most = u32::try_from(next + 1).unwrap_or(u32::MAX);
     let letters = filter.choose(app.dead_letters()).limit(most);

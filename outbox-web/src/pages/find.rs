@@ -64,7 +64,8 @@ async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<R
     let after = after.map_err(|_| {
         Failure::bad("The position of this search is not valid. Start the search again.")
     })?;
-    let (mut scan, topic) = (Scan::key_or_correlation_id(what), fields.given("topic"));
+    let mut scan = Scan::key_or_correlation_id(what);
+    let topic = fields.given("topic");
     if let Some(topic) = topic {
         scan = scan.topic(topic);
     }

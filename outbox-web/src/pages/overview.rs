@@ -100,12 +100,10 @@ fn gaps(stats: &Stats) -> Markup {
 
 fn summary(topics: &[TopicStatus<'_>]) -> Markup {
     let troubled = topics.iter().filter(|topic| !topic.problems().is_empty());
-    let (troubled, waiting) = (
-        troubled.count(),
-        topics
-            .iter()
-            .any(|topic| topic.waiting() + topic.running > 0),
-    );
+    let troubled = troubled.count();
+    let waiting = topics
+        .iter()
+        .any(|topic| topic.waiting() + topic.running > 0);
     html! {
         p.summary {
             @match (topics.len(), troubled, waiting) {

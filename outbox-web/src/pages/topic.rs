@@ -284,10 +284,8 @@ pub(crate) async fn pass_over(
     Posted(fields): Posted,
 ) -> Result<Response, Failure> {
     let person = visit.allowed(|rights| rights.discard)?;
-    let (topic, key) = (
-        fields.text("topic"),
-        Fields::read(format!("key={}", fields.text("key")).as_bytes()),
-    );
+    let topic = fields.text("topic");
+    let key = Fields::read(format!("key={}", fields.text("key")).as_bytes());
     app.tables
         .pass_over(&app.operated_by(person), topic, key.text("key"))
         .await?;

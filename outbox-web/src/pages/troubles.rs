@@ -18,10 +18,8 @@ pub(super) fn list(
     traffic: Option<&Traffic>,
     reasons: Option<&Reasons>,
 ) -> Option<Markup> {
-    let (troubles, outlook) = (
-        topic.problems(),
-        traffic.and_then(|traffic| outlook(topic, traffic)),
-    );
+    let troubles = topic.problems();
+    let outlook = traffic.and_then(|traffic| outlook(topic, traffic));
     (!troubles.is_empty() || outlook.is_some()).then(|| {
         html! {
             ul.troubles {

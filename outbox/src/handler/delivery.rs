@@ -71,7 +71,8 @@ pub(crate) struct Settles {
 impl Position {
     /// Formats the position as a string that sorts in message order and is the same on every attempt.
     fn text(self, id: Uuid) -> String {
-        let (due_at, id) = (self.due_at.micros(), id.simple());
+        let due_at = self.due_at.micros();
+        let id = id.simple();
         // Consumers store positions, so the short form must never change. The `g` makes the long form sort after it.
         match u32::try_from(self.seq) {
             Ok(seq) => format!("{due_at:016x}-{seq:08x}-{id}"),

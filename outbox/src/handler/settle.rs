@@ -66,7 +66,8 @@ impl Delivery {
     ///
     /// For other errors, see [`Outbox::publish`](crate::Outbox::publish).
     pub fn settle_in<'t, Via, T: Enlist<Via> + ?Sized>(&self, tx: &'t mut T) -> Publishing<'t, ()> {
-        let (delivery, enlisted) = (self.clone(), tx.enlist());
+        let delivery = self.clone();
+        let enlisted = tx.enlist();
         Box::pin(async move {
             let Enlisted(mut on) = enlisted?;
             let parts = &*delivery.0;

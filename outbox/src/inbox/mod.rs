@@ -147,10 +147,13 @@ impl Inbox {
         message: impl Into<MessageId>,
         tx: &'t mut T,
     ) -> Publishing<'t, Received> {
-        let (outbox, consumer) = (self.outbox(), self.consumer);
-        let (message, enlisted) = (message.into(), tx.enlist());
+        let outbox = self.outbox();
+        let consumer = self.consumer;
+        let message = message.into();
+        let enlisted = tx.enlist();
         Box::pin(async move {
-            let (message, Enlisted(mut on)) = (message.spellings()?, enlisted?);
+            let message = message.spellings()?;
+            let Enlisted(mut on) = enlisted?;
             let receive = message.receive(&outbox, &mut on, consumer, None);
             Ok(match answered(&outbox, ASKING_THE_INBOX, receive).await? {
                 None => Received::First,
@@ -172,11 +175,14 @@ impl Inbox {
         result: &impl Serialize,
         tx: &'t mut T,
     ) -> Publishing<'t, ()> {
-        let (outbox, consumer) = (self.outbox(), self.consumer);
-        let (message, enlisted) = (message.into(), tx.enlist());
+        let outbox = self.outbox();
+        let consumer = self.consumer;
+        let message = message.into();
+        let enlisted = tx.enlist();
         let result = serde_json::to_string(result);
         Box::pin(async move {
-            let (message, Enlisted(mut on)) = (message.spellings()?, enlisted?);
+            let message = message.spellings()?;
+            let Enlisted(mut on) = enlisted?;
             let result = result.map_err(|source| {
                 Error::new(Kind::Serialize {
                     topic: consumer,
@@ -227,10 +233,14 @@ impl Inbox {
         tx: &'t mut T,
     ) -> Publishing<'t, Freshness> {
         // A consumer's name can't contain `/`, so this name never collides with one.
-        let (outbox, keys) = (self.outbox(), format!("{}/keys", self.consumer));
-        let (key, position, enlisted) = (key.into(), position.into(), tx.enlist());
+        let outbox = self.outbox();
+        let keys = format!("{}/keys", self.consumer);
+        let key = key.into();
+        let position = position.into();
+        let enlisted = tx.enlist();
         Box::pin(async move {
-            let (key, position) = (key.spellings()?, position.checked()?);
+            let key = key.spellings()?;
+            let position = position.checked()?;
             let Enlisted(mut on) = enlisted?;
             let advance = async {
                 let mut is_newer = true;

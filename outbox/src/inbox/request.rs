@@ -84,7 +84,8 @@ impl Request {
     ) -> Publishing<'t, Requested> {
         let enlisted = tx.enlist();
         Box::pin(async move {
-            let (key, Enlisted(mut on)) = (self.key.spellings()?, enlisted?);
+            let key = self.key.spellings()?;
+            let Enlisted(mut on) = enlisted?;
             let fingerprint = self.fingerprint.as_deref();
             Ok(
                 match claim(&self.inbox, &mut on, &key, fingerprint).await? {
@@ -116,7 +117,8 @@ pub(super) async fn claim(
     key: &Spellings,
     fingerprint: Option<&str>,
 ) -> Result<Claim, Error> {
-    let (outbox, consumer) = (inbox.outbox(), inbox.consumer);
+    let outbox = inbox.outbox();
+    let consumer = inbox.consumer;
     let prepared = outbox.prepared();
     let claim = async {
         let is_free = store::is_free(prepared, on, consumer, &key.canonical).await?;

@@ -88,7 +88,8 @@ impl Outbox {
         let store = store::reach(self.prepared(), pool)?;
         let queues = store.admin().key_queues(Queue::parse(topic)).await;
         let mut queues = Vec::from_iter(queues.context(LISTING)?);
-        let (total, limit) = (queues.len() as u64, limit.max(1) as usize);
+        let total = queues.len() as u64;
+        let limit = limit.max(1) as usize;
         queues.retain(|queue| after.is_none_or(|after| position(queue) > after.0));
         queues.sort_by_cached_key(position);
         let next = (queues.len() > limit).then(|| HeldUpCursor(position(&queues[limit - 1])));
@@ -123,10 +124,12 @@ async fn describe(
         .collect();
     let predecessors = predecessors(admin, &blocking).await?;
     let keys = blocking.into_iter().map(|(first, row)| {
-        let (last, predecessor) = (row.errors.last(), predecessors.get(&row.id));
+        let last = row.errors.last();
+        let predecessor = predecessors.get(&row.id);
         let error = match predecessor {
             Some(earlier) => {
-                let (by, topic) = (earlier.id, earlier.route.queue.to_string());
+                let by = earlier.id;
+                let topic = earlier.route.queue.to_string();
                 Standing::WaitingInGroup { by, topic }.to_string()
             }
             None => last.map(|last| last.text.clone()).unwrap_or_default(),

@@ -240,7 +240,8 @@ struct PayloadType {
 impl Checked {
     /// The changes other than the payload, as JSON for the journal. It has no header values, because listings show it.
     fn details(&self, route: &Route<String>) -> Option<String> {
-        let (mut details, old) = (Map::new(), &route.queue.topic);
+        let mut details = Map::new();
+        let old = &route.queue.topic;
         if self.topic.as_ref().is_some_and(|topic| topic != old) {
             details.insert("old_topic".to_owned(), old.clone().into());
         }

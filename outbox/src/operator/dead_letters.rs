@@ -318,7 +318,8 @@ impl DeadLetters {
     }
 
     async fn page(self, limit: u32) -> Result<(Arc<dyn Store>, Page), Error> {
-        let (after, limit) = (self.after, self.limit.unwrap_or(limit));
+        let after = self.after;
+        let limit = self.limit.unwrap_or(limit);
         let store = self.store?;
         let mut filter = self.filter;
         if self.older_than.is_some() || self.younger_than.is_some() {

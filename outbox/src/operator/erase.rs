@@ -137,7 +137,8 @@ impl Erase {
         let store = std::mem::replace(&mut self.store, Err(Error::config("")))?;
         let store = store.admin();
         let mut erased = self.rows(store).await?;
-        let (topic, key) = (&*self.topic, &*self.key);
+        let topic = &*self.topic;
+        let key = &*self.key;
         (erased.notes, erased.journal) = match self.dry_run {
             true => store.count_to_erase(topic, key).await.context(ERASING)?,
             false => {
@@ -158,14 +159,16 @@ impl Erase {
     }
 
     async fn rows(&mut self, store: &Admin) -> Result<Erased, Error> {
-        let (mut erased, mut unerased) = (Erased::default(), BTreeSet::new());
+        let mut erased = Erased::default();
+        let mut unerased = BTreeSet::new();
         let along = match self.dry_run {
             true => &ALONG[..4],
             false => &ALONG[..],
         };
         let mut search = Search::new(store, &self.topic, Some(&self.key), along).await?;
         while let Some((phase, ids)) = search.next().await? {
-            let (key, entry) = (&*self.key, &self.entry);
+            let key = &*self.key;
+            let entry = &self.entry;
             let found = ids.len() as u64;
             let changed = match phase {
                 _ if ids.is_empty() => continue,

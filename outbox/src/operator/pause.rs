@@ -43,7 +43,8 @@ impl Outbox {
         let mut entry = self.pausing(reason);
         entry.topic = Some(topic.to_owned());
         let store = store::reach(self.prepared(), pool)?;
-        let (queue, reason) = (Queue::parse(topic), entry.reason.as_deref());
+        let queue = Queue::parse(topic);
+        let reason = entry.reason.as_deref();
         let paused = store.admin().pause(queue, reason, &entry).await;
         paused.context(PAUSING)
     }
@@ -106,7 +107,8 @@ impl Outbox {
     ) -> Result<bool, Error> {
         let entry = self.pausing(reason);
         let store = store::reach(self.prepared(), pool)?;
-        let (all, reason) = (Queue::published(ALL), entry.reason.as_deref());
+        let all = Queue::published(ALL);
+        let reason = entry.reason.as_deref();
         let paused = store.admin().pause(all, reason, &entry).await;
         paused.context(PAUSING)
     }

@@ -195,7 +195,8 @@ impl Stats {
 
 /// Adds what the live relays report about each topic.
 fn add_reports<'s>(topics: &mut [TopicStatus<'s>], stats: &'s Stats) {
-    let (mut consumers, mut outages) = (BTreeMap::new(), BTreeMap::new());
+    let mut consumers = BTreeMap::new();
+    let mut outages = BTreeMap::new();
     let mut sources = BTreeSet::<&Endpoint>::new();
     for relay in &stats.relays {
         outages.extend(

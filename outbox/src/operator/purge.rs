@@ -166,7 +166,9 @@ impl Purge {
     /// [`Error::is_config`] if you selected nothing to purge.
     #[inline]
     pub fn run(self) -> Bulk {
-        let (ages, topic, entry) = (self.ages, self.topic, self.entry);
+        let ages = self.ages;
+        let topic = self.topic;
+        let entry = self.entry;
         let work = self.store.and_then(|store| {
             if !ages.purges() {
                 return Err(Error::config(

@@ -111,7 +111,8 @@ struct Part {
 
 impl Replay {
     async fn begin(&mut self, only_counts: bool) -> Result<(), Error> {
-        let (admin, to) = (self.store.admin(), self.to.borrowed());
+        let admin = self.store.admin();
+        let to = self.to.borrowed();
         let subscribers = admin.subscribers().await.context(DOING)?;
         if !subscribers.iter().any(|listed| listed.queue() == to) {
             return Err(Error::config(format!(
@@ -227,7 +228,8 @@ impl Replay {
     }
 
     async fn copy(&mut self, ids: &[Uuid]) -> Result<u64, Error> {
-        let (admin, to) = (self.store.admin(), self.to.borrowed());
+        let admin = self.store.admin();
+        let to = self.to.borrowed();
         let copy = Subscribing::Copy { ids, to };
         let copied = admin.change_subscribers(&copy, Some(&self.entry)).await;
         let copied = copied.context(DOING)?;

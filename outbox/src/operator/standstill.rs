@@ -43,7 +43,8 @@ pub(super) async fn stand_still(
     may_be_paused: bool,
 ) -> Result<(), Error> {
     let relays = admin.relays(ALIVE).await.context(DOING)?;
-    let (own, published) = (queue.owned(), Queue::published(queue.topic).owned());
+    let own = queue.owned();
+    let published = Queue::published(queue.topic).owned();
     let is_served = relays.iter().any(|relay| {
         // The relay of an unnamed handler may have only just learned that the topic has subscribers.
         let is_published = |route: &Route<String>| route.queue == published;
@@ -125,7 +126,8 @@ impl HeldLanes {
         if self.renewed_at.elapsed() < Self::HOLD / 6 {
             return Ok(());
         }
-        let (queue, began) = (self.queue.borrowed(), Instant::now());
+        let queue = self.queue.borrowed();
+        let began = Instant::now();
         let kept = admin.keep_lanes(queue, self.holder, Self::HOLD).await;
         if kept.context(DOING)? < LANES as u64 {
             return Err(Error::config(format!(
@@ -141,7 +143,8 @@ impl HeldLanes {
     /// Lets relays take the lanes. If this fails, the lanes expire on their own.
     pub(super) async fn release(self, store: &dyn Store) {
         if let Ok(mut session) = store.open(TIMEOUT.into()).await {
-            let (queue, lanes) = (self.queue.borrowed(), (0..LANES).collect::<Vec<_>>());
+            let queue = self.queue.borrowed();
+            let lanes = (0..LANES).collect::<Vec<_>>();
             let _ = session.leave_lanes(self.holder, queue, &lanes).await;
             session.close().await;
         }

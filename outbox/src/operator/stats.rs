@@ -169,7 +169,8 @@ impl StatsQuery {
     /// # }
     /// ```
     pub fn exact(mut self) -> Self {
-        (self.limit, self.is_quick) = (None, false);
+        self.limit = None;
+        self.is_quick = false;
         self
     }
 
@@ -182,7 +183,8 @@ impl StatsQuery {
     /// # }
     /// ```
     pub fn quick(mut self) -> Self {
-        (self.limit, self.is_quick) = (Some(QUICK_LIMIT), true);
+        self.limit = Some(QUICK_LIMIT);
+        self.is_quick = true;
         self
     }
 
@@ -210,7 +212,8 @@ impl StatsQuery {
 
     async fn read(mut self) -> Result<Stats, Error> {
         let reached = self.store?;
-        let (store, topic) = (reached.admin(), self.topic.as_deref());
+        let store = reached.admin();
+        let topic = self.topic.as_deref();
         let mut counts = store
             .quick_stats(topic, self.limit)
             .await

@@ -223,8 +223,10 @@ struct Ending {
 impl Ending {
     /// Ends the subscription, so that fan-out adds no more copies.
     async fn begin(&mut self) -> Result<(), Error> {
-        let (admin, from) = (self.store.admin(), self.from.borrowed());
-        let (topic, name) = (from.topic, self.from.name().unwrap_or_default());
+        let admin = self.store.admin();
+        let from = self.from.borrowed();
+        let topic = from.topic;
+        let name = self.from.name().unwrap_or_default();
         let in_order = is_ordered(admin, topic).await?;
         // Deleting a named subscriber's pending messages does not depend on their order, so it needs no check.
         if in_order && (name.is_empty() || !matches!(self.fate, Fate::Deleted)) {
@@ -365,7 +367,8 @@ impl Ending {
             Some(as_of) => since <= as_of,
             None => since.plus(JOINED) <= row.created_at,
         };
-        let (mut had, mut new) = (Vec::new(), Vec::new());
+        let mut had = Vec::new();
+        let mut new = Vec::new();
         let rows = self.store.admin().candidates(&ids, to.borrowed()).await;
         for row in rows.context(DOING)? {
             match row.is_waiting_there || since.is_some_and(|since| was_subscribed(&row, since)) {
@@ -384,7 +387,8 @@ async fn succeed(
     to: Queue<&str>,
     entry: &mut Entry,
 ) -> Result<Option<DbTime>, Error> {
-    let (topic, name) = (to.topic, to.name().unwrap_or_default());
+    let topic = to.topic;
+    let name = to.name().unwrap_or_default();
     let listed = admin.subscribers().await.context(DOING)?;
     if listed.iter().all(|listed| listed.topic != topic) {
         return Err(Error::config(format!(

@@ -19,7 +19,8 @@ type Begun = Result<MySqlTransaction<'static>, sqlx::Error>;
 struct Unfinished(Option<BoxFuture<'static, Begun>>);
 
 pub(super) async fn on_mysql(pool: &MySqlPool) -> Begun {
-    let (pool, mut unfinished) = (pool.clone(), Unfinished(None));
+    let pool = pool.clone();
+    let mut unfinished = Unfinished(None);
     let begun = unfinished
         .0
         .insert(Box::pin(async move { pool.begin().await }))

@@ -278,7 +278,8 @@ impl Contents {
             finite::check(message).map_err(invalid)?;
         }
         let written = written.map_err(|source| Error::new(Kind::Serialize { topic, source }))?;
-        let (payload, noticed) = (written.json, written.noticed);
+        let payload = written.json;
+        let noticed = written.noticed;
         if payload.len() > limit {
             return Err(Error::new(Kind::TooLarge {
                 topic,

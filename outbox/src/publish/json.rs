@@ -46,7 +46,8 @@ impl Noticed {
     }
 
     fn look(&mut self, json: &str) {
-        let (mut rest, mut in_string) = (json.as_bytes().iter(), false);
+        let mut rest = json.as_bytes().iter();
+        let mut in_string = false;
         while let Some(byte) = rest.next() {
             match byte {
                 b'"' => in_string = !in_string,

@@ -286,7 +286,8 @@ fn write<'t>(
     enlisted: Result<Enlisted<'t>, Error>,
 ) -> Publishing<'t, Vec<Published>> {
     Box::pin(async move {
-        let (envelopes, Enlisted(mut on)) = (envelopes?, enlisted?);
+        let envelopes = envelopes?;
+        let Enlisted(mut on) = enlisted?;
         answered(&outbox, "publishing", async {
             depth::check(&outbox, &mut on, &envelopes).await?;
             store::insert(outbox.prepared(), on, &envelopes).await

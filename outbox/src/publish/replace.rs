@@ -77,9 +77,11 @@ impl Publication<'_> {
         tx: &'t mut T,
     ) -> Publishing<'t, Replacement> {
         let outbox = self.outbox.clone().unwrap_or_default();
-        let (envelope, enlisted) = (self.replacing(&outbox), tx.enlist());
+        let envelope = self.replacing(&outbox);
+        let enlisted = tx.enlist();
         Box::pin(async move {
-            let (envelope, Enlisted(on)) = (envelope?, enlisted?);
+            let envelope = envelope?;
+            let Enlisted(on) = enlisted?;
             answered(&outbox, "replacing a message", write(&outbox, on, envelope)).await
         })
     }
@@ -111,7 +113,8 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
     /// Limits the retries when the conflicting message disappears between the INSERT and the lookup.
     const ROUNDS: usize = 20;
     depth::check(outbox, &mut on, slice::from_ref(&new)).await?;
-    let (outbox, id) = (outbox.prepared(), new.id);
+    let outbox = outbox.prepared();
+    let id = new.id;
     let mut written = Replacement::New { id };
     for _ in 0..ROUNDS {
         let published = store::insert(outbox, on.reborrow(), slice::from_ref(&new)).await?;

@@ -162,7 +162,8 @@ impl<S: Send + Sync + 'static> Relay<S> {
     /// # }
     /// ```
     pub fn spawn(&self) -> RelayHandle {
-        let (stop, counters) = (CancellationToken::new(), Arc::default());
+        let stop = CancellationToken::new();
+        let counters = Arc::default();
         let run = self.start(Mode::Serve, stop.clone(), Arc::clone(&counters));
         RelayHandle {
             stop,

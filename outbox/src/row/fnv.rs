@@ -1,7 +1,9 @@
 //! FNV-1a, a hash that is the same in every build and on every platform.
 
 pub(crate) const fn hash_32(text: &str) -> u32 {
-    let (bytes, mut at, mut hash) = (text.as_bytes(), 0, 0x811c_9dc5_u32);
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    let mut hash = 0x811c_9dc5_u32;
     while at < bytes.len() {
         hash = (hash ^ bytes[at] as u32).wrapping_mul(0x0100_0193);
         at += 1;
@@ -14,7 +16,8 @@ pub(crate) const fn hash_64(text: &str) -> u64 {
 }
 
 pub(crate) const fn hash_bytes(bytes: &[u8]) -> u64 {
-    let (mut at, mut hash) = (0, 0xcbf2_9ce4_8422_2325_u64);
+    let mut at = 0;
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     while at < bytes.len() {
         hash = (hash ^ bytes[at] as u64).wrapping_mul(0x0100_0000_01b3);
         at += 1;

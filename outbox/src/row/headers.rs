@@ -27,7 +27,8 @@ pub(crate) fn trim(
     limit: usize,
     size: fn(&str, &str) -> usize,
 ) {
-    let (mut sorted, mut total) = (Vec::from_iter(std::mem::take(headers)), 0);
+    let mut sorted = Vec::from_iter(std::mem::take(headers));
+    let mut total = 0;
     sorted.sort_by_cached_key(|(name, value)| (!is_essential(name, value), size(name, value)));
     headers.extend(sorted.into_iter().take_while(|(name, value)| {
         total += size(name, value);

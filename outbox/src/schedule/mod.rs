@@ -264,7 +264,8 @@ impl Scheduled {
         let Envelope {
             variant, payload, ..
         } = self.unsealed(self.sample.clone(), outbox)?;
-        let (topic, version) = (self.topic(), variant.number());
+        let topic = self.topic();
+        let version = variant.number();
         let mut is_handled = false;
         for handler in handlers.filter(|handler| handler.topic == topic) {
             is_handled = true;

@@ -145,7 +145,8 @@ mod tests {
     #[test]
     fn a_local_time_that_does_not_exist_gives_one_tick() {
         // At 2:00, the clocks jump forward to 3:00.
-        let (before, after) = ("2027-03-28T00:00:00+01:00", "2027-03-29T00:00:00+02:00");
+        let before = "2027-03-28T00:00:00+01:00";
+        let after = "2027-03-29T00:00:00+02:00";
         for pattern in ["30 2 * * *", "30 2,14 * * *", "0 2 * * *"] {
             let ticks = ticks(pattern, before, after);
             assert_eq!(ticks[0], "2027-03-28T03:00:00+02:00", "{pattern}");
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn skipped_times_of_a_pattern_with_a_step_give_one_tick() {
-        let (before, after) = ("2027-03-28T00:00:00+01:00", "2027-03-28T04:00:00+02:00");
+        let before = "2027-03-28T00:00:00+01:00";
+        let after = "2027-03-28T04:00:00+02:00";
         let [end_of_gap, half_past, four] =
             ["03:00", "03:30", "04:00"].map(|time| format!("2027-03-28T{time}:00+02:00"));
         for pattern in ["*/30 2 * * *", "* 2 * * *", "0,30 2 * * *"] {
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_pattern_with_a_step_runs_in_both_passes_of_a_repeated_hour() {
-        let (before, after) = ("2027-10-31T00:00:00+02:00", "2027-11-01T00:00:00+01:00");
+        let before = "2027-10-31T00:00:00+02:00";
+        let after = "2027-11-01T00:00:00+01:00";
         let expected = ["00:00+02:00", "30:00+02:00", "00:00+01:00", "30:00+01:00"];
         assert_eq!(
             ticks("*/30 2 * * *", before, after),
@@ -204,7 +207,8 @@ mod tests {
     #[test]
     fn a_local_time_that_comes_twice_gives_one_tick() {
         // At 3:00, the clocks go back to 2:00.
-        let (before, after) = ("2027-10-31T00:00:00+02:00", "2027-11-01T00:00:00+01:00");
+        let before = "2027-10-31T00:00:00+02:00";
+        let after = "2027-11-01T00:00:00+01:00";
         for pattern in ["30 2 * * *", "30 2,14 * * *", "30 2-2 * * *"] {
             let ticks = ticks(pattern, before, after);
             assert_eq!(ticks[0], "2027-10-31T02:30:00+02:00", "{pattern}");
@@ -243,7 +247,8 @@ mod tests {
     #[test]
     fn the_latest_tick_is_found_however_long_the_outage_was() {
         let times = Times::of("* * * * *", "Europe/Berlin").expect("a pattern");
-        let (last, now) = (time("2020-01-01T00:00:00Z"), time("2027-01-15T05:00:30Z"));
+        let last = time("2020-01-01T00:00:00Z");
+        let now = time("2027-01-15T05:00:30Z");
         let due = times.due(last, now, false).expect("some are due");
         assert_eq!(due.ticks[0].to_string(), "2027-01-15T06:00:00+01:00");
         assert_eq!((due.ticks.len(), due.missed), (1, COUNTED));

@@ -75,7 +75,9 @@ fn days_since_1970(text: &str) -> Option<i64> {
         .get(..10)?
         .split('-')
         .map(|part| part.parse::<i64>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
+    let year = parts.next()??;
+    let month = parts.next()??;
+    let day = parts.next()??;
     // In a year that begins with March, the leap day comes last.
     let (year, month) = if month > 2 {
         (year, month - 3)

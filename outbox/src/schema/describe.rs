@@ -83,7 +83,8 @@ fn released(
     terms: Terms,
     nested: Vec<(String, String)>,
 ) -> (Contract, Vec<Nested>) {
-    let (trace, is_traced) = (Trace::default(), Cell::new(true));
+    let trace = Trace::default();
+    let is_traced = Cell::new(true);
     let decode = |payload: &Value| {
         let violated = message.decode(payload).ok()?;
         is_traced.set(message.trace(trace.of(payload)) && is_traced.get());
@@ -114,7 +115,8 @@ pub(super) fn versions(
     form: Form,
     trust: &Trust,
 ) -> (Vec<Contract>, Vec<Nested>) {
-    let (mut versions, mut uninspected) = (Vec::new(), Vec::new());
+    let mut versions = Vec::new();
+    let mut uninspected = Vec::new();
     let mut is_validated_again = false;
     for message in std::iter::successors(Some(newest), |message| message.lineage.earlier_message())
     {
@@ -149,7 +151,8 @@ fn terms(message: &MessageInfo) -> (Terms, Vec<(String, String)>) {
     let nested = declared
         .remove("nested")
         .map_or(Ok(Vec::new()), serde_json::from_value);
-    let (order, group) = (message.lineage.order, message.lineage.group);
+    let order = message.lineage.order;
+    let group = message.lineage.group;
     let mut terms = Terms {
         ordered: message.is_ordered.then(|| schema::Order {
             pass: order == Order::Pass,

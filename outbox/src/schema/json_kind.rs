@@ -172,7 +172,9 @@ pub const fn assert_field_kind(field: Field) {
             .panic();
     }
     let bare = !NULL;
-    let (kinds, written, read) = (field.kinds & bare, field.written & bare, field.read & bare);
+    let kinds = field.kinds & bare;
+    let written = field.written & bare;
+    let read = field.read & bare;
     if known && field.reads && written != ANY & bare && written & !kinds != 0 {
         text.and(" is ")
             .and_kinds(written)
@@ -200,7 +202,9 @@ impl ConstString {
             (ARRAY, "an array"),
             (OBJECT, "an object"),
         ];
-        let (mut text, mut at, mut first) = (self, 0, true);
+        let mut text = self;
+        let mut at = 0;
+        let mut first = true;
         while at < NAMES.len() {
             let (kind, name) = NAMES[at];
             if kinds & kind != 0 {

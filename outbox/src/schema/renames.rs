@@ -26,7 +26,8 @@ pub(super) fn check(
     of_enum: Option<Enum<'_>>,
     accept: bool,
 ) -> Result<(), String> {
-    let (topic, title) = (schema.topic(), schema.short.title());
+    let topic = schema.topic();
+    let title = schema.short.title();
     let folders = package::topic_folders(package)?;
     let is_new = folders.iter().all(|folder| folder.topic != topic);
     // The tests of an unchanged package must keep passing.

@@ -48,7 +48,8 @@ pub(super) fn topics() -> Result<&'static BTreeSet<String>, String> {
 
 /// The paths of the other types that would write a different text to this type's schema file.
 pub(super) fn rivals(schema: &Schema) -> Result<Vec<String>, String> {
-    let (version, own) = (format!("{} ", schema.version()), fingerprint(schema));
+    let version = format!("{} ", schema.version());
+    let own = fingerprint(schema);
     let types = list(schema.topic(), TYPE)?;
     let of_version = types
         .iter()

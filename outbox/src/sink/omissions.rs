@@ -60,7 +60,8 @@ impl Outgoing {
 
     pub(super) fn report_omissions(&self) {
         static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-        let (Omissions { kept, skipped }, topic) = (&self.2, self.topic());
+        let Omissions { kept, skipped } = &self.2;
+        let topic = self.topic();
         let removed = kept
             .as_ref()
             .map_or(0, |kept| self.0.delivery.headers().len() - kept.len());

@@ -129,7 +129,8 @@ impl Converter {
             .ok()
             .flatten();
         let cause = event_id.as_deref().or(source_id.as_deref());
-        let (id, limit) = (id::ascending(), self.outbox.settings().max_headers);
+        let id = id::ascending();
+        let limit = self.outbox.settings().max_headers;
         let (headers, omitted_headers) = headers::of_row(&mut parts, id, cause, form, limit);
         let draft = draft.and_then(|draft| match form {
             Form::Message | Form::WithoutMetadata | Form::PlainHeaders => Ok(draft),
@@ -305,7 +306,8 @@ impl Converter {
         parts: &Parts<'_>,
         accepted: &Accepted,
     ) -> Result<(u32, String), String> {
-        let (has_decode, empty) = (accepted.message.decode.is_some(), Bytes::new(""));
+        let has_decode = accepted.message.decode.is_some();
+        let empty = Bytes::new("");
         let body: &Bytes = match (&parts.body, &parts.packed) {
             (_, Some(packed)) if has_decode => packed,
             (Body::Bytes(bytes), _) => bytes,
@@ -319,7 +321,8 @@ impl Converter {
             _ if has_decode => &empty,
             _ => return Ok((version, accepted.message.empty_payload(version).to_owned())),
         };
-        let (bytes, limit) = (body.as_slice(), self.outbox.settings().max_payload);
+        let bytes = body.as_slice();
+        let limit = self.outbox.settings().max_payload;
         if bytes.len() > limit {
             return Err(format!(
                 "its body has {} bytes, the limit is {limit}; raise `max_payload`",
@@ -349,11 +352,9 @@ impl Converter {
 
     /// Returns the reason if a record that is no message cannot be stored whole either.
     fn truncation(&self, record: &Record, form: Form) -> Option<String> {
-        let (settings, body, metadata) = (
-            self.outbox.settings(),
-            record.body_bytes(),
-            record.metadata_bytes(),
-        );
+        let settings = self.outbox.settings();
+        let body = record.body_bytes();
+        let metadata = record.metadata_bytes();
         let cause = if body > settings.max_payload.max(WHOLE_BYTES) {
             "it exceeds both 16 MiB and `max_payload`"
         } else if metadata > settings.max_headers.max(WHOLE_BYTES) {

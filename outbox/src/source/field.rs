@@ -21,7 +21,8 @@ pub fn text_at(body: &[u8], pointer: &str) -> Option<String> {
 
 pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
     let text = String::from_utf8_lossy(body);
-    let (mut json, mut steps) = (text.trim_start_matches('\u{feff}'), pointer.split('/'));
+    let mut json = text.trim_start_matches('\u{feff}');
+    let mut steps = pointer.split('/');
     steps.next().filter(|start| start.is_empty())?;
     for step in steps {
         json = match members(json) {

@@ -90,7 +90,9 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options, limit: usize) -> 
         event: &event,
         body: &whole,
     };
-    let (topic, key, version) = (finder.topic(), finder.key(), finder.version());
+    let topic = finder.topic();
+    let key = finder.key();
+    let version = finder.version();
     let (id, identity) = finder.id(
         topic.as_ref(),
         data.as_ref().map_or(&whole, |(data, _)| data),
@@ -118,7 +120,8 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options, limit: usize) -> 
                 .to_owned(),
         )
     });
-    let (stored_headers, metadata) = (finder.stored_headers(), finder.metadata());
+    let stored_headers = finder.stored_headers();
+    let metadata = finder.metadata();
     let is_structured = data.is_some();
     let (body, packed_data) = data.unwrap_or((whole, None));
     let body = match body {
@@ -239,7 +242,8 @@ impl Finder<'_> {
                 .ok()
                 .map(|json| Cow::Owned(Bytes::new(json))),
         };
-        let (key, subject) = (self.key(), self.event.get("subject"));
+        let key = self.key();
+        let subject = self.event.get("subject");
         digest(
             [key.as_ref(), subject.as_ref(), payload.as_deref()]
                 .map(|bytes| bytes.map_or(&[][..], Bytes::as_slice)),

@@ -133,7 +133,8 @@ pub(super) fn of_row(
         // A sink leaves out headers only if the published id differs from the row's, which another spelling does.
         headers.insert(SOURCE_ID.to_owned(), row.simple().to_string());
     }
-    let (count, limit) = (headers.len(), limit.saturating_sub("{".len()));
+    let count = headers.len();
+    let limit = limit.saturating_sub("{".len());
     if form == Form::PlainHeaders {
         headers.retain(|name, value| name.is_ascii() && value.is_ascii());
         trim(headers, MODEST, weight);
@@ -143,7 +144,8 @@ pub(super) fn of_row(
         trim(headers, limit, json_bytes);
         bytes = total(headers, json_bytes);
     }
-    let (omitted, limit) = (count - headers.len(), limit.min(bytes + METADATA_BYTES));
+    let omitted = count - headers.len();
+    let limit = limit.min(bytes + METADATA_BYTES);
     for (name, value) in std::mem::take(&mut parts.metadata) {
         let with_header = bytes + json_bytes(&name, &value);
         if form == Form::Message && with_header <= limit {
@@ -166,7 +168,8 @@ fn json_bytes(name: &str, value: &str) -> usize {
 
 /// Turns a property or an attribute into a header, unless it is a credential or a destination could refuse it.
 pub(super) fn of_metadata(name: String, value: &Bytes) -> Option<(String, String)> {
-    let (lowercase, value) = (name.to_ascii_lowercase(), as_text(value));
+    let lowercase = name.to_ascii_lowercase();
+    let value = as_text(value);
     let is_plain = (1..=100).contains(&name.len())
         && name
             .bytes()

@@ -249,7 +249,8 @@ pub trait Reader: Send + 'static {
 /// ```
 pub fn decode<M: Message>(version: u32, payload: &[u8]) -> Result<M, Error> {
     let invalid = |reason: String| {
-        let (topic, invalid) = (M::TOPIC, Invalid::new("", reason));
+        let topic = M::TOPIC;
+        let invalid = Invalid::new("", reason);
         Error::new(Kind::Invalid { topic, invalid })
     };
     let payload =

@@ -96,14 +96,16 @@ impl Record {
 
     /// Sets an id that is known to be unique, so that every later record with this id is dropped. It takes precedence over all headers.
     pub fn id(mut self, id: impl Into<Vec<u8>>) -> Self {
-        (self.id, self.is_id_guessed) = (Some(Bytes::new(id)), false);
+        self.id = Some(Bytes::new(id));
+        self.is_id_guessed = false;
         self
     }
 
     /// Sets an id that the producer may have used for other messages too. A later record with this id is dropped only if it has the
     /// same topic, key and body.
     pub fn guessed_id(mut self, id: impl Into<Vec<u8>>) -> Self {
-        (self.id, self.is_id_guessed) = (Some(Bytes::new(id)), true);
+        self.id = Some(Bytes::new(id));
+        self.is_id_guessed = true;
         self
     }
 

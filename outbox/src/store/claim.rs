@@ -152,7 +152,8 @@ impl Probe {
         let mut probe = Self::default();
         for (route, row) in rows.iter().enumerate() {
             probe.now = row.time(0)?;
-            let (pending, lease) = (row.maybe_time(1)?, row.maybe_time(2)?);
+            let pending = row.maybe_time(1)?;
+            let lease = row.maybe_time(2)?;
             if let Some(until) = row.maybe_time(3)?.filter(|until| *until > probe.now) {
                 probe.waits.push((route, until.since(probe.now)));
             }
@@ -315,7 +316,9 @@ impl Claimed {
 
     /// Reads the same columns as `read`, except for the current time.
     pub(super) fn of(row: &impl Columns, claimed_at: DbTime) -> Result<Self, sqlx::Error> {
-        let (key, payload, headers) = (row.whole_text(1)?, row.whole_text(2)?, row.whole_text(3)?);
+        let key = row.whole_text(1)?;
+        let payload = row.whole_text(2)?;
+        let headers = row.whole_text(3)?;
         let unreadable = key.is_err() || payload.is_err() || headers.is_err();
         let expiry = StoredExpiry {
             from: row.maybe_time(8)?,

@@ -334,7 +334,9 @@ async fn insert_chunk(
 
 /// Leaves out the envelopes that repeat the id or the dedup key of an earlier one, so that no INSERT runs into its own rows.
 fn first_occurrences(chunk: &[Envelope], open: &[usize]) -> Vec<usize> {
-    let (mut ids, mut keys, mut first) = (HashSet::new(), HashSet::new(), Vec::new());
+    let mut ids = HashSet::new();
+    let mut keys = HashSet::new();
+    let mut first = Vec::new();
     for &n in open {
         let envelope = &chunk[n];
         let key = (envelope.topic, envelope.dedup_key.as_deref());

@@ -31,7 +31,8 @@ pub(super) struct Expired {
 impl Expired {
     /// Reads id, attempts, `unsettled` and the size. Leaves out the rows beyond [`Claim::bytes`](super::Claim::bytes).
     pub(super) fn read(rows: &[impl Columns], bytes: u32) -> Result<Vec<Self>, sqlx::Error> {
-        let (mut left, mut expired) = (BytesLeft(bytes), Vec::new());
+        let mut left = BytesLeft(bytes);
+        let mut expired = Vec::new();
         for row in rows {
             if !left.takes(row.rows(3)? as usize) {
                 break;

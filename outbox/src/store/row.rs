@@ -150,7 +150,8 @@ pub(super) fn stored(count: u32) -> i32 {
 /// `sealed` is 0 or 1.
 pub(super) fn routes_json(routes: &[Route]) -> String {
     let columns = |&Route { queue, variant, .. }: &Route| {
-        let (version, sealed) = (variant.version, u8::from(variant.sealed));
+        let version = variant.version;
+        let sealed = u8::from(variant.sealed);
         (
             queue.topic,
             queue.subscriber,

@@ -101,7 +101,8 @@ pub(super) fn expand_for_sqlite(sql: &str) -> String {
 }
 
 fn expand_with(sql: &str, fragments: &Fragments) -> String {
-    let (mut expanded, mut rest) = (String::with_capacity(sql.len()), sql);
+    let mut expanded = String::with_capacity(sql.len());
+    let mut rest = sql;
     while let Some((before, after)) = rest.split_once("{{") {
         let (reference, after) = after.split_once("}}").expect("a reference is closed");
         let call = reference

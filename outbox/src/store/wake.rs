@@ -46,7 +46,8 @@ impl Signals {
     /// The second half of the lock keys with which relays coordinate their claims from a route. See `sql/claim.sql`.
     #[cfg(feature = "postgres")]
     pub(crate) fn claiming(self, route: crate::row::route::Route) -> i32 {
-        let (queue, variant) = (route.queue, route.variant);
+        let queue = route.queue;
+        let variant = route.variant;
         let subscriber = queue.name().map_or(0, |name| hash_32(name).rotate_left(16));
         let variant =
             variant.version ^ (i32::from(variant.share) << 24) ^ (i32::from(variant.sealed) << 30);
@@ -60,7 +61,8 @@ impl Signals {
 
     /// Like `notify`, with the payload that the expression `payload` returns.
     pub(crate) fn notify_with(self, payload: &str) -> String {
-        let (channel, enabled) = (self.channel(), self.enabled());
+        let channel = self.channel();
+        let enabled = self.enabled();
         format!(
             "CASE WHEN pg_try_advisory_xact_lock_shared({enabled}) THEN NULL ELSE pg_notify('{channel}', {payload}) END"
         )

@@ -222,7 +222,8 @@ impl<S: Send + Sync + 'static> Kit<S> {
         if let Some(nothing) = before.nothing_to_do() {
             return Ok(nothing);
         }
-        let (queue, mut routes) = (&before.route.queue, self.relay.routes().iter());
+        let queue = &before.route.queue;
+        let mut routes = self.relay.routes().iter();
         let serves = routes.position(|route| *route == before.route.borrowed());
         if before.route.lane.is_some() {
             return Err(Error::config(

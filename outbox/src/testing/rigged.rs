@@ -101,7 +101,8 @@ impl Rigged {
     /// Expires the lease of each of these rows that is marked to lose it. The later rows of its ordered key lose theirs too, as they
     /// would in a crash.
     async fn lose(&self, rows: Vec<(Uuid, Option<(&str, LaneKey)>)>) -> Result<(), sqlx::Error> {
-        let (mut lost, mut keys) = (Vec::new(), Vec::new());
+        let mut lost = Vec::new();
+        let mut keys = Vec::new();
         for (id, key) in rows {
             if self.losses.marked().ids.remove(&id) || key.is_some_and(|key| keys.contains(&key)) {
                 lost.push(id);

@@ -128,9 +128,11 @@ pub fn undelivered_in<'t, M: OwnedMessages + Send + 'static>(
     outbox: &Outbox,
     tx: &'t mut (impl Enlist + ?Sized),
 ) -> Publishing<'t, Vec<Undelivered<M>>> {
-    let (outbox, enlisted) = (outbox.clone(), tx.enlist());
+    let outbox = outbox.clone();
+    let enlisted = tx.enlist();
     Box::pin(async move {
-        let (Enlisted(mut on), mut all) = (enlisted?, Vec::new());
+        let Enlisted(mut on) = enlisted?;
+        let mut all = Vec::new();
         let routes = BTreeSet::from_iter(
             M::OUTBOX_TYPES
                 .iter()

@@ -62,7 +62,8 @@ impl Queues {
     pub(super) async fn submit(&self, record: Record, memory: OwnedSemaphorePermit) -> bool {
         let request = Arc::new((record, memory));
         loop {
-            let (opened, (is_acknowledged, answer)) = (self.opened.notified(), oneshot::channel());
+            let opened = self.opened.notified();
+            let (is_acknowledged, answer) = oneshot::channel();
             let receipt = Receipt {
                 request: Arc::clone(&request),
                 is_acknowledged,

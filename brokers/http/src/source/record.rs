@@ -156,7 +156,8 @@ fn as_published(value: &HeaderValue) -> Vec<u8> {
 /// A `%` that is not followed by two hexadecimal digits stays as it is.
 fn percent_decoded(value: &HeaderValue) -> Vec<u8> {
     let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
-    let (mut rest, mut bytes) = (value.as_bytes(), Vec::with_capacity(value.len()));
+    let mut rest = value.as_bytes();
+    let mut bytes = Vec::with_capacity(value.len());
     while let [first, tail @ ..] = rest {
         if let [b'%', high, low, tail @ ..] = rest
             && let (Some(high), Some(low)) = (digit(*high), digit(*low))

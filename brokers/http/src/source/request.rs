@@ -80,10 +80,8 @@ impl Endpoint {
         let (parts, body) = request.into_parts();
         let headers = &parts.headers;
         let refusal = |rejection| Refusal::of(rejection, headers);
-        let (sent_at, now) = (
-            self.scheme.signed_at(headers).map_err(refusal)?,
-            signature::seconds(SystemTime::now()),
-        );
+        let sent_at = self.scheme.signed_at(headers).map_err(refusal)?;
+        let now = signature::seconds(SystemTime::now());
         if sent_at.is_some_and(|sent_at| sent_at.abs_diff(now) > self.tolerance.as_secs()) {
             return Err(STALE);
         }
@@ -152,7 +150,8 @@ impl Endpoint {
         if body.size_hint().lower() > self.max_body as u64 {
             return Err(TOO_LARGE);
         }
-        let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+        let mut chunks = body.into_data_stream();
+        let mut bytes = Vec::new();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| INCOMPLETE)?;
             if bytes.len() + chunk.len() > self.max_body {

@@ -118,7 +118,8 @@ impl Gaps {
         partitions: &[Partition],
     ) -> Result<TopicPartitionList, SourceError> {
         self.check_unread(observer);
-        let (starts, commits) = (observer.starts(partitions)?, observer.commits(partitions)?);
+        let starts = observer.starts(partitions)?;
+        let commits = observer.commits(partitions)?;
         let mut skipped = TopicPartitionList::new();
         for (partition @ (topic, number), &commit) in &commits {
             let next = self.next.entry(topic.clone()).or_default();

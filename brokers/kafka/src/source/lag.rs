@@ -49,9 +49,11 @@ impl Observer {
             partitions.set_all_offsets(edge)?;
             self.consumer.offsets_for_times(partitions, TIMEOUT)
         };
-        let (starts, ends) = (offsets_at(Offset::Beginning)?, offsets_at(Offset::End)?);
+        let starts = offsets_at(Offset::Beginning)?;
+        let ends = offsets_at(Offset::End)?;
         let commits = self.consumer.committed_offsets(partitions, TIMEOUT)?;
-        let (starts, ends) = (starts.to_topic_map(), ends.to_topic_map());
+        let starts = starts.to_topic_map();
+        let ends = ends.to_topic_map();
         let mut lag = 0;
         for commit in commits.elements() {
             commit.error()?;

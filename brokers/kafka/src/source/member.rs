@@ -94,7 +94,9 @@ impl Member {
             let paused = TopicPartitionList::from_topic_map(&mem::take(&mut self.paused))?;
             self.consumer.resume(&paused)?;
         }
-        let (mut records, mut bytes, started) = (Vec::new(), 0, Instant::now());
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let started = Instant::now();
         while records.len() < limit && bytes < BATCH_BYTES && self.failure.is_none() {
             let wait = if records.is_empty() {
                 POLL_WAIT

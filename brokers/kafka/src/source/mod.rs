@@ -130,18 +130,22 @@ impl Source for KafkaSource {
     }
 
     async fn check_connection(&self) -> Result<(), SourceError> {
-        let (config, context) = (self.config.clone(), self.context.clone());
+        let config = self.config.clone();
+        let context = self.context.clone();
         let observer =
             Worker::start(move || Observer::connect(&config, context, Vec::new())).await?;
         observer.run(|observer, _| observer.ping()).await
     }
 
     async fn open(&self, start: Start) -> Result<KafkaReader, SourceError> {
-        let (config, topics) = (self.config.clone(), self.kafka_topics(&start)?);
+        let config = self.config.clone();
+        let topics = self.kafka_topics(&start)?;
         let context = self.context.clone();
         // The observer goes first, because it finds an outage or a missing topic without making the group rebalance.
         let observer = {
-            let (config, context, topics) = (config.clone(), context.clone(), topics.clone());
+            let config = config.clone();
+            let context = context.clone();
+            let topics = topics.clone();
             Worker::start(move || Observer::connect(&config, context, topics).map(Arc::new)).await?
         };
         let shared = observer.run(|observer, _| Ok(Arc::clone(observer))).await?;

@@ -10,7 +10,9 @@ use rdkafka::{
 
 /// Returns the record and its size in bytes.
 pub(super) fn of(message: &BorrowedMessage<'_>) -> (Record, usize) {
-    let (topic, partition, offset) = (message.topic(), message.partition(), message.offset());
+    let topic = message.topic();
+    let partition = message.partition();
+    let offset = message.offset();
     let record = message
         .payload()
         .map_or_else(Record::tombstone, Record::new);

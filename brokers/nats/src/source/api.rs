@@ -101,7 +101,8 @@ impl NatsSource {
 
     /// Runs a call to the server. Returns `None` if the connection is lost first, because no answer will then arrive.
     pub(super) async fn while_connected<T>(&self, call: impl Future<Output = T>) -> Option<T> {
-        let (connection, mut call) = (self.connection()?, pin!(call));
+        let connection = self.connection()?;
+        let mut call = pin!(call);
         while self.connection()? == connection {
             if let Ok(answer) = timeout(TO_NOTICE, &mut call).await {
                 return Some(answer);

@@ -94,7 +94,8 @@ impl NatsReader {
                     self.gaps.push(Gap::new(text, None));
                 }
                 // The next `sync` must not report the same gap.
-                (self.position, self.accounted) = (Some(Position::START), 0);
+                self.position = Some(Position::START);
+                self.accounted = 0;
                 Some(0)
             }
             None => None,
@@ -193,7 +194,8 @@ impl NatsReader {
         let next = self.source.message_after(self.returned).await?;
         let has_skipped = next.is_some_and(|message| message.sequence <= passed);
         if has_skipped {
-            (self.fetched, self.consumer.delivered.stream_seq) = (self.returned, delivered);
+            self.fetched = self.returned;
+            self.consumer.delivered.stream_seq = delivered;
         }
         Ok(has_skipped)
     }
@@ -206,7 +208,8 @@ impl NatsReader {
         if self.source.filter.is_empty() {
             self.notice_gap(position.sequence);
         }
-        (self.position, self.returned) = (Some(position), position.sequence);
+        self.position = Some(position);
+        self.returned = position.sequence;
         self.accounted = self.accounted.max(position.sequence);
         Some(record.position(position.to_string()))
     }
@@ -219,7 +222,9 @@ impl NatsReader {
         if self.fetched >= end {
             sleep(TO_POLL).await;
         }
-        let (mut records, mut bytes, started) = (Vec::new(), 0, Instant::now());
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let started = Instant::now();
         while self.fetched < end
             && records.len() < limit
             && bytes < BATCH_BYTES
@@ -253,7 +258,8 @@ impl NatsReader {
         } = &mut self.consumer;
         if sequence > ack_floor.stream_seq {
             ack_floor.consumer_seq = delivered.consumer_seq.min(ack_floor.consumer_seq + 1);
-            let (stream, consumer) = (&self.source.stream, &self.source.consumer);
+            let stream = &self.source.stream;
+            let consumer = &self.source.consumer;
             let delivery = ack_floor.consumer_seq;
             self.acks
                 .push(format!("$JS.ACK.{stream}.{consumer}.1.{sequence}.{delivery}.0.0").into());

@@ -47,7 +47,8 @@ impl Position {
         else {
             return None;
         };
-        let (sequence, nanos) = (sequence.parse().ok()?, nanos.parse().ok()?);
+        let sequence = sequence.parse().ok()?;
+        let nanos = nanos.parse().ok()?;
         Some((Self { sequence, nanos }, delivery.parse().ok()?))
     }
 }
@@ -119,7 +120,8 @@ fn record(
     if has("Nats-Schedule") && has("Nats-Schedule-Target") {
         return Record::ignored();
     }
-    let (is_ours, is_cloud_event) = (has(MESSAGE_ID), has("ce-id"));
+    let is_ours = has(MESSAGE_ID);
+    let is_cloud_event = has("ce-id");
     let mut record = Record::new(body).channel(subject);
     // The server strips the id from a scheduled message, and gives each repetition the same headers.
     if has("Nats-Scheduler") {

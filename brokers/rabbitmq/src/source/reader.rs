@@ -120,7 +120,8 @@ impl RabbitMqReader {
     }
 
     async fn lock(&self) -> Result<(), SourceError> {
-        let (queue, lock) = (&self.queue, format!("{}{LOCK}", self.queue));
+        let queue = &self.queue;
+        let lock = format!("{}{LOCK}", self.queue);
         let options = QueueDeclareOptions {
             exclusive: true,
             ..QueueDeclareOptions::default()
@@ -180,7 +181,8 @@ impl RabbitMqReader {
         // A stream would silently skip everything before the subscription. Streams reject this argument, and queues default to it.
         let mut arguments = FieldTable::default();
         arguments.insert("x-priority".into(), AMQPValue::LongInt(0));
-        let (queue, options) = (&self.queue, BasicConsumeOptions::default());
+        let queue = &self.queue;
+        let options = BasicConsumeOptions::default();
         let consumer = self
             .channel
             .basic_consume(
@@ -275,7 +277,8 @@ impl RabbitMqReader {
         }
         self.collect()?;
         self.check_alone().await?;
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         while let Some(delivery) = self
             .prefetched
             .pop_front_if(|next| records.len() < limit && bytes < BATCH_BYTES || is_urgent(next))

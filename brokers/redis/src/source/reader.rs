@@ -106,7 +106,8 @@ impl RedisReader {
         let reply = self
             .query(self.script(READ, index).arg((limit, max_bytes)))
             .await;
-        let (stream, group) = (&self.streams[index].key, &self.source.group);
+        let stream = &self.streams[index].key;
+        let group = &self.source.group;
         let (from, to, passed, lost, lag, is_new, bytes, entries) = reply.map_err(|error| {
             format!("cannot read the stream `{stream}` as the group `{group}`: {error}")
         })?;
@@ -150,7 +151,8 @@ impl Reader for RedisReader {
         let ready = self.wait().await?;
         // A stream with a large backlog must not starve the others.
         self.streams.rotate_left(1);
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         for index in 0..self.streams.len() {
             // An idle reader looks at all streams, in case one was emptied or replaced.
             let is_due = ready.is_empty() || ready.contains(&self.streams[index].key);
@@ -173,7 +175,8 @@ impl Reader for RedisReader {
                 );
                 self.gaps.push(Gap::new(text, Some(page.lost)));
             }
-            (*after, bytes) = (page.to, bytes + page.bytes);
+            *after = page.to;
+            bytes = bytes + page.bytes;
             records.extend(page.entries.into_iter().map(|(id, fields)| {
                 let record = record(
                     fields,

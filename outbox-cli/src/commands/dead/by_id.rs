@@ -35,7 +35,8 @@ pub(super) async fn change(
             bulk::confirm(verb, dead, how.yes)?;
         }
     }
-    let (mut changed, mut missing) = (0, Vec::new());
+    let mut changed = 0;
+    let mut missing = Vec::new();
     for id in ids {
         match change(id).await {
             Ok(true) => changed += 1,
@@ -66,7 +67,8 @@ async fn look(
     ids: &[Uuid],
     applies: impl Fn(&DeadLetter) -> bool,
 ) -> Result<(u64, Vec<Uuid>), Failure> {
-    let (mut dead, mut missing) = (0, Vec::new());
+    let mut dead = 0;
+    let mut missing = Vec::new();
     for &id in ids {
         match letters(database).find(id).await? {
             Some(letter) if applies(&letter) => dead += 1,

@@ -125,7 +125,8 @@ fn difference(before: &str, after: &str) -> Option<String> {
         Ok(Value::Object(fields)) => fields.into_iter().map(|(name, _)| name).collect(),
         _ => BTreeSet::new(),
     };
-    let (before, after) = (fields(before), fields(after));
+    let before = fields(before);
+    let after = fields(after);
     let named = |what: &str, fields: Vec<&String>| {
         let names: Vec<_> = fields.into_iter().map(|name| word(name)).collect();
         (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")))

@@ -80,7 +80,8 @@ fn python_list(sql: &str) -> String {
 /// Splits the library's scripts by their layout: a statement ends with its line, and the delimiters of a body begin or end a line.
 fn statements(sql: &str) -> Vec<&str> {
     let mut statements = Vec::new();
-    let (mut start, mut end) = (0, 0);
+    let mut start = 0;
+    let mut end = 0;
     let mut end_of_body = None;
     for line in sql.split_inclusive('\n') {
         end += line.len();

@@ -162,7 +162,8 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
     for paused in &stats.paused {
         let mut routes = stats.routes.iter();
         if routes.any(|route| includes(&paused.topic, &route.topic) && route.pending() > 0) {
-            let (name, topic) = (word(handler(&paused.topic)), word(&paused.topic));
+            let name = word(handler(&paused.topic));
+            let topic = word(&paused.topic);
             let others = paused_subscribers(stats, &paused.topic).map(|it| word(&it.topic));
             let text = match others.collect::<Vec<_>>().join(", ").as_str() {
                 "" => format!("{name} is paused ({}); to resume, run", why(paused)),

@@ -132,7 +132,8 @@ pub(super) fn parse<D: Endpoint>(
             "[forward] must be a table with entries of the form \"TOPIC\" = \"DESTINATION\"",
         ));
     };
-    let (mut patterns, mut lines) = (Patterns::default(), BTreeMap::new());
+    let mut patterns = Patterns::default();
+    let mut lines = BTreeMap::new();
     for (pattern, value) in table {
         let pattern_at = pattern.span();
         let target = match value.get_ref() {

@@ -57,8 +57,11 @@ impl Config {
         let mut ignored_tls = Vec::from_iter(
             ignored_tls.map(|(at, what)| format!("line {}: {what}", line_at(text, at))),
         );
-        let (mut relay, mut forward, mut receive) = (Settings::default(), None, None);
-        let (mut destinations, mut schedules) = (BTreeMap::new(), None);
+        let mut relay = Settings::default();
+        let mut forward = None;
+        let mut receive = None;
+        let mut destinations = BTreeMap::new();
+        let mut schedules = None;
         let mut fingerprints = Vec::new();
         for (key, value) in table.into_inner() {
             match key.get_ref().as_ref() {

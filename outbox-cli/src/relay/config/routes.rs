@@ -19,7 +19,8 @@ use crate::{
 
 /// Returns the forwards and sources, and the topics that the relay publishes on a schedule.
 pub(crate) fn read_routes(path: &Path) -> Result<(ReadyMadeRelay, BTreeSet<String>), Failure> {
-    let (file, mut variables) = (ConfigFile::read(path)?, Variables::default());
+    let file = ConfigFile::read(path)?;
+    let mut variables = Variables::default();
     parse(&file.text, &mut variables).map_err(|wrong| file.failure(wrong, &variables))
 }
 

@@ -64,7 +64,8 @@ async fn send(client: Client, request: HttpRequest) -> Result<HttpResponse, Conn
         .execute(request.try_into().map_err(failed)?)
         .await
         .map_err(failed)?;
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     let mut response = HttpResponse::new(
         status.into(),
         response.bytes().await.map_err(failed)?.into(),

@@ -101,7 +101,8 @@ impl Connection {
             options =
                 read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
         }
-        let ((failed, failures), (report, failure)) = (watch::channel(()), watch::channel(None));
+        let (failed, failures) = watch::channel(());
+        let (report, failure) = watch::channel(None);
         tokio::spawn(diagnose(
             options.clone(),
             servers.clone(),
@@ -196,7 +197,8 @@ impl Sink for Explained {
     }
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
-        let (mut check, mut failures) = (pin!(Sink::check(&self.0, topic)), self.1.failure.clone());
+        let mut check = pin!(Sink::check(&self.0, topic));
+        let mut failures = self.1.failure.clone();
         loop {
             if let Some(why) = self.1.failure() {
                 return Err(HandlerError::unavailable(why));

@@ -109,7 +109,8 @@ async fn check_addresses(config: &Config) -> Result<Vec<String>, Failure> {
         let webhooks = config.sources.webhooks.addresses();
         addresses.chain(webhooks.map(|address| (address.to_string(), "`http.listen`")))
     };
-    let (mut warnings, mut earlier) = (Vec::new(), Vec::<SocketAddr>::new());
+    let mut warnings = Vec::new();
+    let mut earlier = Vec::<SocketAddr>::new();
     for (address, setting) in addresses {
         let refuse = |why: String| {
             Failure::Usage(format!(
@@ -149,7 +150,8 @@ async fn check_brokers(config: &Config, plan: &Plan<'_>) -> Result<BTreeSet<Stri
         .relay
         .sink_check_timeout
         .map_or(CHECK_TIMEOUT, |Time(limit)| limit);
-    let (mut checks, mut planned) = (Vec::new(), BTreeSet::new());
+    let mut checks = Vec::new();
+    let mut planned = BTreeSet::new();
     for (topic, forward) in &plan.forwards {
         for to in forward.line.outputs.iter().map(|output| &output.to) {
             planned.insert(to.name());

@@ -216,7 +216,8 @@ fn split(
         return Err(Wrong::new(setting.span(), UNNAMED));
     }
     Ok(named.into_iter().map(|(name, mut common)| {
-        let (at, name) = (name.span(), name.into_inner().into_owned());
+        let at = name.span();
+        let name = name.into_inner().into_owned();
         let Some((kind, of_kind)) = take_kind(common.get_mut()) else {
             let kinds = KINDS.join(", ");
             let what = format!(

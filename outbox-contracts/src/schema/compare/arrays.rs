@@ -9,7 +9,8 @@ impl<'s> Comparison<'s> {
         writer: &Branch<'s>,
         path: &str,
     ) -> Vec<Problem> {
-        let (read, written) = (self.item_counts(reader), self.item_counts(writer));
+        let read = self.item_counts(reader);
+        let written = self.item_counts(writer);
         let mut problems = sizes(read, written, "items", path, |length| {
             self.array(writer, length, None)
         });

@@ -85,7 +85,8 @@ impl Automaton {
 
     /// Follows the transitions that consume no character.
     fn closure(&self, mut pending: Vec<usize>, is_start: bool, is_end: bool) -> States {
-        let (mut seen, mut states) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut states = Vec::new();
         while let Some(state) = pending.pop() {
             match &self.states[state] {
                 _ if !seen.insert(state) => {}

@@ -127,7 +127,8 @@ impl<'s> Branch<'s> {
     /// Returns `None` if the parts list no common value of this type.
     fn new(kind: Kind, parts: Vec<Part<'s>>) -> Option<Self> {
         let mut values: Option<BTreeMap<_, _>> = None;
-        let (mut required, mut patterns) = (BTreeSet::new(), Vec::new());
+        let mut required = BTreeSet::new();
+        let mut patterns = Vec::new();
         for Part { node, .. } in &parts {
             let constant = node.schema.get("const").map(std::slice::from_ref);
             for list in constant

@@ -63,9 +63,11 @@ impl<'s> Comparison<'s> {
                 Missing::Unbuildable
             });
         }
-        let (length, prefix) = (length as usize, array.prefix());
+        let length = length as usize;
+        let prefix = array.prefix();
         let mut used = BTreeSet::from_iter(given.iter().map(|(_, item)| key(item)));
-        let (mut items, mut unused) = (Vec::new(), Vec::new().into_iter());
+        let mut items = Vec::new();
+        let mut unused = Vec::new().into_iter();
         for at in 0..length {
             if array.is_set() && at <= prefix {
                 unused = self
@@ -166,7 +168,9 @@ impl<'s> Comparison<'s> {
     }
 
     fn valid_candidates(&self, branch: &Branch<'s>, count: usize) -> Example<Vec<Value>> {
-        let (mut values, mut seen, mut missing) = (Vec::new(), BTreeSet::new(), Missing::NotFound);
+        let mut values = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut missing = Missing::NotFound;
         self.descend(5, || {
             for candidate in self.candidates(branch, count).take(2 * count + ATTEMPTS) {
                 match candidate {

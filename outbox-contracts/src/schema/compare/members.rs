@@ -72,7 +72,8 @@ impl<'s> Branch<'s> {
         unevaluated: &str,
         own: impl Fn(Node<'s>) -> Vec<(Node<'s>, Valid)>,
     ) -> Member<'s> {
-        let (mut member, mut evaluated) = (Member::default(), vec![Valid::No; self.parts.len()]);
+        let mut member = Member::default();
+        let mut evaluated = vec![Valid::No; self.parts.len()];
         for (at, &Part { node, nested, .. }) in self.parts.iter().enumerate().rev() {
             for (schema, applies) in own(node) {
                 member.add(schema, applies);

@@ -19,7 +19,8 @@ impl<'s> Comparison<'s> {
         writer: &Branch<'s>,
         path: &str,
     ) -> Vec<Problem> {
-        let (read, written) = (reader.range(), writer.range());
+        let read = reader.range();
+        let written = writer.range();
         let mut problems = Vec::new();
         for (what, outside) in written.outside(&read) {
             let mut values = writer.numbers_in(outside).take(32).peekable();
@@ -148,7 +149,8 @@ impl Branch<'_> {
             // The distance grows with the number, so that rounding to 32 bits does not remove it.
             None => Some((start + (offset as f64 + 0.5) * (start.abs() / 1e6).max(1.0)).into()),
         };
-        let (low, high) = (least.float(), most.float());
+        let low = least.float();
+        let high = most.float();
         let special = match is_integer {
             true => [least.whole(), most.whole(), 0, -1].map(whole),
             false => [low.midpoint(high), low, high, start + 0.123_456_789]

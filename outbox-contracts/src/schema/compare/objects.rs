@@ -29,7 +29,8 @@ impl<'s> Comparison<'s> {
         writer: &Branch<'s>,
         path: &str,
     ) -> Vec<Problem> {
-        let (declared, always) = (writer.declared(), self.required(writer));
+        let declared = writer.declared();
+        let always = self.required(writer);
         let may_write = |name: &str| self.may_write(writer, &declared, name);
         let example = |name: &str| self.example_of(&self.field(writer, name).possible);
         let built = Cell::new(0);

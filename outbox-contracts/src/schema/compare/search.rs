@@ -75,7 +75,8 @@ impl Comparison<'_> {
         }];
         // Texts grow until they reach `least`, and from there the shortest comes first. The two limits can have different units.
         let mut queue = BinaryHeap::from([(0, Reverse(0), Reverse(0))]);
-        let (mut shortest, mut transitions) = (HashMap::new(), HashMap::new());
+        let mut shortest = HashMap::new();
+        let mut transitions = HashMap::new();
         while let Some((reached, Reverse(length), Reverse(at))) = queue.pop() {
             let states = Rc::clone(&prefixes[at].states);
             if reached == least.0

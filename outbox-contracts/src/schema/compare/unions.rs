@@ -27,7 +27,8 @@ impl<'s> Comparison<'s> {
         {
             return Vec::new();
         }
-        let (readers, writers) = (self.branches(reader), self.branches(writer));
+        let readers = self.branches(reader);
+        let writers = self.branches(writer);
         let pair = [&readers, &writers]
             .map(|branches| Vec::from_iter(branches.iter().map(Branch::identity)));
         if self.comparing.borrow().contains(&pair) {
@@ -138,7 +139,8 @@ impl<'s> Comparison<'s> {
 
     fn branch(&self, reader: &Branch<'s>, writer: &Branch<'s>, path: &str) -> Vec<Problem> {
         if !reader.kind.includes(writer.kind) {
-            let (read, written) = (reader.kind.name(), writer.kind.name());
+            let read = reader.kind.name();
+            let written = writer.kind.name();
             let why = match writer.has("type") {
                 true => format!("the writer produces {written}, but the reader expects {read}"),
                 false => {
@@ -245,7 +247,8 @@ impl<'s> Comparison<'s> {
         }));
         let mut overlaps = Vec::new();
         for (at, &first) in objects.iter().enumerate().take_while(|_| self.spend(1)) {
-            let (later, known) = (objects[at + 1..].iter(), overlaps.len());
+            let later = objects[at + 1..].iter();
+            let known = overlaps.len();
             overlaps.extend(later.clone().filter_map(|other| both(first, other)));
             if overlaps.len() > known + 1 {
                 overlaps

@@ -21,7 +21,8 @@ impl Schema {
     /// Lets the fallback variants of tagged enums write only their own tags, unless `newer` has lost a fallback.
     pub(crate) fn close_fallbacks_of(&mut self, newer: &Self) {
         let close = |schema: &Value| {
-            let (mut schema, mut count) = (schema.clone(), 0);
+            let mut schema = schema.clone();
+            let mut count = 0;
             walk::each(&mut schema, &mut |keywords| {
                 let fields = keywords
                     .get_mut("properties")
@@ -78,14 +79,16 @@ pub(in crate::schema) fn open_fallbacks(
     subject: &dyn Subject,
 ) -> BTreeSet<String> {
     let label = |number: usize| format!("x-probe-fallback-{number}");
-    let (mut labelled, mut count) = (reads.clone(), 0);
+    let mut labelled = reads.clone();
+    let mut count = 0;
     walk::each(&mut labelled, &mut |keywords| {
         if let Some((_, variant, _)) = last_unit_variant(keywords) {
             count += 1;
             variant[label(count)] = true.into();
         }
     });
-    let (mut paths, mut number) = (BTreeSet::new(), 0);
+    let mut paths = BTreeSet::new();
+    let mut number = 0;
     if count == 0 {
         return paths;
     }

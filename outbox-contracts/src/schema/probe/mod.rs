@@ -99,7 +99,8 @@ fn probe(
     decode: Decode<'_>,
 ) -> BTreeSet<Custom> {
     // Normalizing merges the parts of a schema, so each rule gets a label with the number of its part.
-    let (mut root, mut part) = (schema.clone(), 0);
+    let mut root = schema.clone();
+    let mut part = 0;
     walk::each(&mut root, &mut |keywords| {
         for rule in RULES {
             if let Some(value) = keywords.get(rule).cloned() {

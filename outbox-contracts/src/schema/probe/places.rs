@@ -39,7 +39,8 @@ impl Place {
 
     /// Returns the payload with only this value, the objects and lists around it, and their tags.
     pub(super) fn alone(&self) -> Value {
-        let (mut payload, mut pointer) = (self.payload.clone(), self.pointer.as_str());
+        let mut payload = self.payload.clone();
+        let mut pointer = self.pointer.as_str();
         while let Some((parent, step)) = pointer.rsplit_once('/') {
             let step = step.replace("~1", "/").replace("~0", "~");
             if let Some(Value::Object(fields)) = payload.pointer_mut(parent) {

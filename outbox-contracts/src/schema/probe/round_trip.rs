@@ -40,7 +40,8 @@ impl Schema {
     /// Lists the paths at which the type writes a value that its schema refuses.
     #[must_use]
     pub fn miswritten(&self, subject: &dyn Subject) -> BTreeSet<String> {
-        let (root, mut paths) = (&self.writes, BTreeSet::new());
+        let root = &self.writes;
+        let mut paths = BTreeSet::new();
         let places = places::all(root, &|payload| subject.decode(payload).is_ok());
         for place in places.iter().filter(|place| place.is_decoded) {
             let Some(written) = subject.rewrite(&place.payload) else {

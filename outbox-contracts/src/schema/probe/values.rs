@@ -106,10 +106,8 @@ impl Smallest<'_> {
 
 /// Repeats or cuts an ASCII text to a valid length.
 fn fitted(text: &str, schema: &Normalized) -> Value {
-    let (least, most) = (
-        size(schema, "minLength").unwrap_or(0),
-        size(schema, "maxLength").unwrap_or(LONGEST),
-    );
+    let least = size(schema, "minLength").unwrap_or(0);
+    let most = size(schema, "maxLength").unwrap_or(LONGEST);
     String::from_iter(text.chars().cycle().take(text.len().max(least).min(most))).into()
 }
 
@@ -132,10 +130,8 @@ pub(super) fn valid(schema: &Normalized, smallest: &Value, root: &Value) -> Vec<
                 .collect()
         }
         Some("number") => {
-            let (least, most) = (
-                bound("minimum").unwrap_or(-1e15),
-                bound("maximum").unwrap_or(1e15),
-            );
+            let least = bound("minimum").unwrap_or(-1e15);
+            let most = bound("maximum").unwrap_or(1e15);
             [least, 0.0, most]
                 .into_iter()
                 .filter(|number| (least..=most).contains(number))
@@ -143,10 +139,8 @@ pub(super) fn valid(schema: &Normalized, smallest: &Value, root: &Value) -> Vec<
                 .collect()
         }
         Some("string") if !has(&["format", "pattern"]) => {
-            let (least, most) = (
-                size(schema, "minLength").unwrap_or(0),
-                size(schema, "maxLength").unwrap_or(70_000),
-            );
+            let least = size(schema, "minLength").unwrap_or(0);
+            let most = size(schema, "maxLength").unwrap_or(70_000);
             let mut texts = Vec::from(["A", "1", " ", "-", "\n"].map(|text| fitted(text, schema)));
             texts.extend(
                 [least, most.max(least)].map(|length| "a".repeat(length.min(LONGEST)).into()),

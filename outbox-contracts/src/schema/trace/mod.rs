@@ -77,7 +77,9 @@ impl Trace {
 
     /// Adds the custom code and the aliases to the terms of a schema. Returns the path and the name of each type that may hide more.
     pub fn apply(self, schema: &mut Schema) -> BTreeSet<(String, String)> {
-        let (mut custom, mut aliases, mut uninspected) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut custom = Vec::new();
+        let mut aliases = Vec::new();
+        let mut uninspected = BTreeSet::new();
         // The macro has seen the message's own attributes.
         for visit in self
             .into_visits(schema)
@@ -134,7 +136,8 @@ impl Trace {
         mut wanted: &'static str,
         shows_fields: bool,
     ) -> &'static str {
-        let (visitor, built) = (type_name::<V>(), type_name::<V::Value>());
+        let visitor = type_name::<V>();
+        let built = type_name::<V::Value>();
         // Types such as `Box` pass the deserializer on to their argument.
         while is_library(wanted) && wanted != built && !argument(wanted).is_empty() {
             wanted = argument(wanted);

@@ -108,7 +108,8 @@ impl<'w> Walk<'w> {
         if self.open.contains(&ty) {
             return;
         }
-        let (declarations, owner) = (self.declarations, name::base(ty));
+        let declarations = self.declarations;
+        let owner = name::base(ty);
         let declared = Vec::from_iter(
             declarations
                 .iter()
@@ -187,7 +188,8 @@ impl<'w> Walk<'w> {
     }
 
     fn part(&mut self, declaration: &Declaration, part: &Part, whole: &Position) {
-        let (owner, is_message) = (name::base(declaration.names[0]), self.open.len() == 1);
+        let owner = name::base(declaration.names[0]);
+        let is_message = self.open.len() == 1;
         let ty = part.ty.map(|index| declaration.names[index]);
         let mut at = whole.at(&part.path);
         at.variants.extend(
@@ -299,7 +301,8 @@ impl<'w> Walk<'w> {
 
     /// Follows a type that has no declaration.
     fn traced_type(&mut self, ty: &'w str, at: &Position) {
-        let (visits, owner) = (self.visits, name::base(ty));
+        let visits = self.visits;
+        let owner = name::base(ty);
         let within = || {
             visits
                 .iter()

@@ -148,7 +148,8 @@ impl Selection {
     /// Changes the messages one by one. A database error stops the action, but the report still shows what was changed until then.
     async fn carry_out(&self, app: &App, visit: &Visit, reason: &str) -> (StatusCode, Markup) {
         let action = self.action;
-        let (mut outcomes, mut failure) = (HashMap::new(), None);
+        let mut outcomes = HashMap::new();
+        let mut failure = None;
         for id in self.in_safe_order() {
             match action.apply(app, &self.outbox, id, reason).await {
                 Ok(is_changed) => _ = outcomes.insert(id, is_changed),

@@ -264,7 +264,8 @@ async fn commit<DB: EnlistedDatabase>(
         answered(&inbox.outbox(), DOING, store::roll_back_request(&mut on)).await?;
     }
     let stored = serde_json::json!(StoredResponse::of(&parts, &body)).to_string();
-    let (outbox, mut on) = (inbox.outbox(), tx.get_mut().enlist()?.0);
+    let outbox = inbox.outbox();
+    let mut on = tx.get_mut().enlist()?.0;
     let keep = key.keep(&outbox, &mut on, inbox.consumer, &stored);
     match answered(&outbox, DOING, keep).await {
         Ok(true) => tx.unguarded().into_inner().commit().await.context(DOING)?,

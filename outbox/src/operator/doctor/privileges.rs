@@ -15,7 +15,8 @@ pub(super) struct Review<'a> {
 impl Review<'_> {
     pub(super) fn missing(&self) -> Vec<Finding> {
         const CHECK: &str = "missing_privileges";
-        let (catalog, grantee) = (self.catalog, &self.role.grantee);
+        let catalog = self.catalog;
+        let grantee = &self.role.grantee;
         let mut findings = Vec::new();
         if self.role.lacks_schema {
             let problem = format!("the role {grantee} lacks USAGE on the outbox's schema");
@@ -69,7 +70,8 @@ impl Review<'_> {
 
     pub(super) fn restricted(&self, restrictions: &[Restriction]) -> Vec<Finding> {
         const CHECK: &str = "row_security";
-        let (catalog, grantee) = (self.catalog, &self.role.grantee);
+        let catalog = self.catalog;
+        let grantee = &self.role.grantee;
         let is_needed = |it: &Restriction| self.needing(it.privilege).next().is_some();
         let mut findings = Vec::new();
         let (hidden, policies) =

@@ -130,7 +130,8 @@ impl Work for CancelAll {
     #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
-            let (mut count, limit) = (0, limit.unwrap_or(u64::MAX));
+            let mut count = 0;
+            let limit = limit.unwrap_or(u64::MAX);
             while self.after.is_some() && count < limit {
                 self.select().await.context(CANCELLING)?;
                 count += self.selected.len() as u64;
@@ -144,9 +145,11 @@ impl Work for CancelAll {
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(async move {
             let cancelling = self.select().await.context(CANCELLING)?;
-            let (rows, mut changed) = (self.selected.len().min(limit as usize), 0);
+            let rows = self.selected.len().min(limit as usize);
+            let mut changed = 0;
             if rows > 0 {
-                let (admin, ids) = (self.store.admin(), &self.selected[..rows]);
+                let admin = self.store.admin();
+                let ids = &self.selected[..rows];
                 let cancelled = admin.cancel_chunk(ids, cancelling, &self.entry).await;
                 changed = cancelled.context(CANCELLING)?;
                 self.selected.drain(..rows);

@@ -89,8 +89,12 @@ impl Messages {
     ///
     /// See [`get`](Self::get).
     pub async fn scan(self, scan: &Scan, after: Option<Uuid>) -> Result<Scanned, Error> {
-        let (store, limit, began) = (self.store?, self.limit as usize, Instant::now());
-        let (mut ids, mut looked_at, mut next) = (Vec::new(), 0, after);
+        let store = self.store?;
+        let limit = self.limit as usize;
+        let began = Instant::now();
+        let mut ids = Vec::new();
+        let mut looked_at = 0;
+        let mut next = after;
         loop {
             let step = store
                 .admin()

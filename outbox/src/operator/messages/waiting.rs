@@ -55,7 +55,8 @@ impl Messages {
         topic: &str,
         after: Option<WaitingCursor>,
     ) -> Result<WaitingPage, Error> {
-        let (store, queue) = (self.store?, queue_named(topic));
+        let store = self.store?;
+        let queue = queue_named(topic);
         let after = after.map_or(WaitingPosition::START, |cursor| cursor.0);
         // One extra row shows whether there is another page.
         let rows =

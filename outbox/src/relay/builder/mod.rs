@@ -313,7 +313,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// # }
     /// ```
     pub fn backoff(mut self, base: Duration, cap: Duration) -> Self {
-        (self.config.retry.base, self.config.retry.cap) = (base, cap);
+        self.config.retry.base = base;
+        self.config.retry.cap = cap;
         self
     }
 

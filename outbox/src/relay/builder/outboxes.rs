@@ -69,7 +69,8 @@ impl Outboxes {
     /// `url` has the same form as for [`connect`](crate::connect()). `name` identifies the database to handlers, and in health
     /// reports and logs.
     pub fn in_database(mut self, name: impl Into<String>, url: impl Into<String>) -> Self {
-        let (name, url) = (name.into(), url.into());
+        let name = name.into();
+        let url = url.into();
         self.database = Some(OtherDatabase { name, url });
         self
     }

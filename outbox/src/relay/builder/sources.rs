@@ -53,7 +53,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         state: &AnyState,
         outbox: &Outbox,
     ) -> Result<Arc<[Arc<Plan>]>, Error> {
-        let (mut plans, mut identities) = (Vec::<Plan>::new(), Vec::new());
+        let mut plans = Vec::<Plan>::new();
+        let mut identities = Vec::new();
         for reception in &self.sources.of_router {
             // The compiler does not see a forward in a router that joins the receiving one.
             if let Some(error) = self

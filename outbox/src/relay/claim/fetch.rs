@@ -31,7 +31,8 @@ impl Claimer<'_> {
     /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         self.has_seen_all = self.watermarks.are_reset() && self.admission.in_flight.is_empty();
-        let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
+        let routes = self.run.setup.routes();
+        let cutoff = self.cutoff;
         let keeps_next = self.keeps_next();
         self.round_begins();
         self.unprobed.is_current = false;
@@ -145,7 +146,8 @@ impl Claimer<'_> {
     /// Ignores the routes whose rows are so new that another relay is about to claim them. Otherwise each poll under load would find some,
     /// and would be followed by further probes and claims.
     fn leave_to_peers(&self, probe: &mut Probe) {
-        let (shifts, now) = (self.admission.peers.shifts(), probe.now);
+        let shifts = self.admission.peers.shifts();
+        let now = probe.now;
         let new_since = probe.now.minus(self.head_start());
         let is_left = |(route, due_at): &mut (usize, _)| {
             *due_at > new_since && shifts.leaves(*route, *due_at, now)

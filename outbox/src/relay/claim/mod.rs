@@ -215,7 +215,8 @@ impl Claimer<'_> {
     }
 
     fn has_room(&self) -> bool {
-        let (in_flight, is_idle) = (&self.admission.in_flight, self.admission.slots.are_idle());
+        let in_flight = &self.admission.in_flight;
+        let is_idle = self.admission.slots.are_idle();
         in_flight
             .capacity()
             .has_room(in_flight.unordered(), is_idle)
@@ -262,7 +263,8 @@ impl Claimer<'_> {
             Some(connected) => connected?,
             None => return Ok(Step::Again),
         }
-        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
+        let connection = &mut self.connection;
+        let cutoff = &mut self.cutoff;
         before_claims(self.run, connection, cutoff).await?;
         if self.claim_together().await? {
             return Ok(self.next_step().worked());

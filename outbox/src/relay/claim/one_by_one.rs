@@ -148,7 +148,9 @@ impl Claimer<'_> {
             // A drain does not come back to the route later.
             Mode::Drain => usize::MAX,
         };
-        let (mut claimed, mut refusals, mut lists) = (0, 0, vec![new, again]);
+        let mut claimed = 0;
+        let mut refusals = 0;
+        let mut lists = vec![new, again];
         while refusals < patience
             && !self.admission.permits.is_isolating()
             && !self.run.stop.is_cancelled()
@@ -260,8 +262,10 @@ impl Claimer<'_> {
 
     /// Probes each route separately after the combined probe was refused, so that one bad route does not stop the others.
     pub(super) async fn probe_one_by_one(&mut self, refused: Error) -> Result<Probe, Error> {
-        let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
-        let (mut all, mut unseen) = (Probe::default(), Vec::new());
+        let routes = self.run.setup.routes();
+        let cutoff = self.cutoff;
+        let mut all = Probe::default();
+        let mut unseen = Vec::new();
         for n in 0..routes.len() {
             let watermarks = [self.watermarks.of(n)];
             let probe = with_session!(self.connection, "looking for due messages", |session| {

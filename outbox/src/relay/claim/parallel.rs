@@ -25,7 +25,8 @@ impl Claimer<'_> {
         route: usize,
         inputs: &RouteClaim,
     ) -> Result<usize, Error> {
-        let (run, setup) = (self.run, &self.run.setup);
+        let run = self.run;
+        let setup = &self.run.setup;
         let prefetch = inputs.prefetch;
         let splits = self.has_large_backlog
             && claim_size(inputs) >= WORTH_SPLITTING

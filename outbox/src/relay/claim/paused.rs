@@ -41,7 +41,8 @@ impl Claimer<'_> {
     /// Records which routes are withheld. Returns true if the relay has just learned that the topic of an unnamed handler has
     /// subscribers. That handler then receives its messages through a different route.
     pub(super) async fn withheld(&mut self, withheld: &[Withheld]) -> bool {
-        let (run, setup) = (self.run, &self.run.setup);
+        let run = self.run;
+        let setup = &self.run.setup;
         let served = |is_chosen: fn(&&Withheld) -> bool| {
             let chosen = withheld.iter().filter(is_chosen);
             chosen.map(|withheld| &setup.served[withheld.route])

@@ -26,7 +26,8 @@ const APART_FOR: Duration = Duration::from_secs(10);
 impl Claimer<'_> {
     /// Claims from the next routes of the round, if several of them are quiet. Returns false if the next route needs its own claim.
     pub(super) async fn claim_together(&mut self) -> Result<bool, Error> {
-        let (run, routes) = (self.run, self.quiet_routes());
+        let run = self.run;
+        let routes = self.quiet_routes();
         if routes.len() < 2 {
             return Ok(false);
         }
@@ -37,7 +38,9 @@ impl Claimer<'_> {
         else {
             return Ok(false);
         };
-        let (token, mut claims, mut prefetches) = (Uuid::new_v4(), Vec::new(), Vec::new());
+        let token = Uuid::new_v4();
+        let mut claims = Vec::new();
+        let mut prefetches = Vec::new();
         let mut reservations = Vec::new();
         for &route in &routes {
             let handler = self.admission.load_of(route);
@@ -75,7 +78,8 @@ impl Claimer<'_> {
 
     /// The routes at the start of the round that can share a claim. Each gets at least `SMALLEST_PART` rows, which must fit the capacity.
     fn quiet_routes(&self) -> Vec<usize> {
-        let (setup, mut routes) = (&self.run.setup, Vec::<usize>::new());
+        let setup = &self.run.setup;
+        let mut routes = Vec::<usize>::new();
         let may_share = self.round.left() > 1
             && self.run.mode == Mode::Serve
             && setup.store.has_merged_claims()

@@ -70,10 +70,8 @@ impl Claimer<'_> {
             if several_at
                 .is_some_and(|(route, at)| routes == [route] && at.elapsed() < LATE_NOTIFICATION)
             {
-                (
-                    self.unprobed.expects_nothing,
-                    self.unprobed.claimed_when_notified,
-                ) = (true, None);
+                self.unprobed.expects_nothing = true;
+                self.unprobed.claimed_when_notified = None;
             }
             // If an announced row is behind its watermark and another row is not, the claim is not empty.
             return self.watermarks.request_reset_soon();
@@ -121,7 +119,8 @@ impl Claimer<'_> {
 
     /// Starts a round with these routes. Returns false if the relay has to probe instead.
     fn begin_unprobed(&mut self, routes: &[usize]) -> bool {
-        let (setup, now) = (&self.run.setup, Instant::now());
+        let setup = &self.run.setup;
+        let now = Instant::now();
         let is_plain = |route: &usize| {
             let served = &setup.served[*route];
             served.linger.is_zero()

@@ -152,7 +152,8 @@ impl Connection {
     async fn lock_shared(&mut self) -> Option<Slot> {
         stopping::before_operation().await;
         let (session, slot) = Box::pin(self.shared.as_ref()?.borrow()).await;
-        (self.session, self.has_shared) = (session, false);
+        self.session = session;
+        self.has_shared = false;
         Some(slot)
     }
 
@@ -174,7 +175,8 @@ impl Connection {
     /// Returns the pause before another try of an operation that found a lock. A shared session waits only briefly for a lock, so a
     /// task with a longer limit spends the rest of it on retries, between which the other tasks use the session.
     fn lock_retry(&self, error: Option<&Error>, began: Instant) -> Option<Duration> {
-        let (error, short) = (error?, self.transparent()?.limits.lock);
+        let error = error?;
+        let short = self.transparent()?.limits.lock;
         let is_locked = error.is_retryable() && self.fault(error) == Fault::Locked;
         (is_locked && began.elapsed() + short < self.limits.lock).then_some(short / 4)
     }
@@ -318,8 +320,8 @@ impl Connection {
             .inspect_err(|error| self.failed(error))?;
         // A pooler can change servers without closing the connection.
         self.tracker.reached(status.id);
-        (session.checked_at, session.check_requests) =
-            (Instant::now(), self.tracker.check_requests());
+        session.checked_at = Instant::now();
+        session.check_requests = self.tracker.check_requests();
         Ok(status.now)
     }
 

@@ -25,7 +25,8 @@ pub(in crate::relay) async fn until_stopped<T>(
 ) -> Option<T> {
     let signal = Arc::new(stop.clone());
     let mut work = Box::pin(STOP.scope(Arc::clone(&signal), work));
-    let (mut stopped, without_statements) = (pin!(stop.cancelled()), Arc::strong_count(&signal));
+    let mut stopped = pin!(stop.cancelled());
+    let without_statements = Arc::strong_count(&signal);
     let may_end = || stop.is_cancelled() && Arc::strong_count(&signal) == without_statements;
     poll_fn(|context| {
         if !may_end()

@@ -25,7 +25,8 @@ impl Deliveries {
         let Some(row) = &rows.all[number] else {
             return;
         };
-        let (id, attempt) = (row.leased.row.id, row.leased.row.attempts);
+        let id = row.leased.row.id;
+        let attempt = row.leased.row.attempts;
         let was_blamed = was_alone && attempt > 1 && self.was_blamed(id).await;
         let postponed = served
             .availability

@@ -23,7 +23,8 @@ pub(super) fn grouped(
     rows: impl IntoIterator<Item = Joining>,
 ) -> Vec<Vec<Joining>> {
     let is_sink = matches!(served.work, Work::Many(Callee::Sink(_)));
-    let (mut groups, mut open) = (Vec::new(), Vec::<Open>::new());
+    let mut groups = Vec::new();
+    let mut open = Vec::<Open>::new();
     for row in rows {
         if served.availability.goes_alone(row.leased.row.id) {
             groups.push(vec![row]);

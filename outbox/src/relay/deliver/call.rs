@@ -58,11 +58,9 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let Some(Joining { leased: first, .. }) = rows.first() else {
         return;
     };
-    let (deliveries, route, attempt) = (
-        Arc::clone(&first.deliveries),
-        first.route,
-        first.row.attempts,
-    );
+    let deliveries = Arc::clone(&first.deliveries);
+    let route = first.route;
+    let attempt = first.row.attempts;
     let served = &deliveries.run.setup.served[route];
     let mut overdue = pin!(first.overdue());
     let mut rows = CallRows::new(rows);
@@ -128,10 +126,8 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     rows.span = span.clone();
     let is_alone = messages.len() == 1;
     let call = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        let (hooks, state) = (
-            &deliveries.run.setup.config.hooks,
-            deliveries.run.setup.state.of(served.module),
-        );
+        let hooks = &deliveries.run.setup.config.hooks;
+        let state = deliveries.run.setup.state.of(served.module);
         span.in_scope(|| match callee {
             Callee::Handler(start) => {
                 hooks.around_batch(served.handler, messages, |messages| start(messages, state))
@@ -264,7 +260,8 @@ async fn called(
     let out_of_time = out_of_time(served.timeout);
     tokio::pin!(out_of_time);
     // A task that the sink spawned may answer after the sink has returned.
-    let (mut has_returned, mut all_answered) = (false, false);
+    let mut has_returned = false;
+    let mut all_answered = false;
     let ended = loop {
         if has_returned && all_answered {
             break Ended::Returned;

@@ -74,7 +74,8 @@ pub(crate) fn spawn(
         }
         // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {
-            let (deliveries, rows) = (Arc::clone(deliveries), Vec::from_iter(rows));
+            let deliveries = Arc::clone(deliveries);
+            let rows = Vec::from_iter(rows);
             spawn_tracked(&deliveries.tasks.clone(), async move {
                 let rows = rows.into_iter();
                 let rows = rows.map(|leased| Joining::new(leased, claimed_at, None));

@@ -254,7 +254,8 @@ impl Leased {
         let success = self.success();
         let name = self.served().display_name;
         meter::started(name, || self.delay(claimed_at.elapsed()));
-        let (setup, row) = (&self.deliveries.run.setup, &mut self.row);
+        let setup = &self.deliveries.run.setup;
+        let row = &mut self.row;
         let served = &setup.served[self.route];
         Delivery::new(DeliveryParts {
             id: row.id,

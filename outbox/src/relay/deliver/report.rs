@@ -72,7 +72,8 @@ impl Reporter {
     }
 
     fn report_failure(&self, settlement: &Settlement, failure: &AttemptFailure, number: u32) {
-        let (id, topic) = (settlement.lease.message, settlement.topic);
+        let id = settlement.lease.message;
+        let topic = settlement.topic;
         // `report_verdict` counts the failures that use an attempt.
         let outage: Option<Duration> = match failure {
             AttemptFailure::Counted => None,
@@ -99,7 +100,8 @@ impl Reporter {
     }
 
     fn report_verdict(&self, settlement: &Settlement, verdict: &Verdict, number: u32) {
-        let (id, topic) = (settlement.lease.message, settlement.topic);
+        let id = settlement.lease.message;
+        let topic = settlement.topic;
         self.run.track_unfinished(id, verdict);
         let counters = &self.run.counters;
         let attempt = || self.attempt(id, topic, number);

@@ -201,7 +201,8 @@ impl Settler<'_> {
     /// Drops the outcomes whose leases ended before they could be recorded. For an ordered topic, also drops the later outcomes of the
     /// same key. Otherwise the lost message would be redelivered after its successors had been settled.
     fn still_held(&mut self, mut batch: Vec<Settlement>, now: Instant) -> Vec<Settlement> {
-        let (setup, in_flight) = (&self.run.setup, self.in_flight);
+        let setup = &self.run.setup;
+        let in_flight = self.in_flight;
         self.lost
             .retain(|(topic, key)| is_restarting(setup, in_flight, topic, *key));
         let tickets = batch.iter().map(Ticket::of);
@@ -225,7 +226,8 @@ impl Settler<'_> {
 
     /// Settles a batch. If the database refuses it, bisects the batch to isolate the row that is the cause.
     async fn settle_batch(&mut self, batch: Vec<Settlement>) {
-        let (mut batches, mut has_reconnected) = (vec![batch], false);
+        let mut batches = vec![batch];
+        let mut has_reconnected = false;
         while let Some(batch) = batches.pop() {
             let batch = self.without_parked_keys(batch);
             let mut batch = self.still_held(batch, Instant::now());

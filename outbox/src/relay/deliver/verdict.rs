@@ -45,7 +45,8 @@ impl Deliveries {
         {
             return self.unavailable(served, leased, admitted, failed);
         }
-        let (id, is_success) = (leased.row.id, outcome.0.is_ok());
+        let id = leased.row.id;
+        let is_success = outcome.0.is_ok();
         if served.availability.answered(admitted, id, is_success) {
             let operation = Operation::Delivering(served.name);
             let works = Ok::<_, String>(());

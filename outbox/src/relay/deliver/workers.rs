@@ -106,7 +106,8 @@ impl<J: Job> Workers<J> {
 
     async fn work(self: Arc<Self>) {
         let others = OnPanic(|| self.spawn(1));
-        let (mut slice_began, mut done) = (Instant::now(), 0);
+        let mut slice_began = Instant::now();
+        let mut done = 0;
         while let Some(next) = self.next() {
             let mut job = pin!(next.run());
             if poll!(job.as_mut()).is_pending() {
@@ -120,7 +121,8 @@ impl<J: Job> Workers<J> {
             if done == MOST || is_over {
                 self.slice_ended(!is_over);
                 tokio::task::yield_now().await;
-                (slice_began, done) = (Instant::now(), 0);
+                slice_began = Instant::now();
+                done = 0;
             }
         }
     }
@@ -249,7 +251,8 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_start_in_order_across_yields() {
-        let (tasks, begun) = (TaskTracker::new(), Arc::new(Mutex::new(Vec::new())));
+        let tasks = TaskTracker::new();
+        let begun = Arc::new(Mutex::new(Vec::new()));
         let jobs = Workers::new(&tasks);
         for first in [0, 10, 20] {
             let job = |job| {
@@ -268,7 +271,8 @@ mod tests {
 
     #[tokio::test]
     async fn workers_yield_to_other_tasks() {
-        let (tasks, done) = (TaskTracker::new(), Arc::new(AtomicUsize::new(0)));
+        let tasks = TaskTracker::new();
+        let done = Arc::new(AtomicUsize::new(0));
         let job = |_| {
             let done = Arc::clone(&done);
             Test(async move {

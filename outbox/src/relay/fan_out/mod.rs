@@ -149,7 +149,8 @@ impl Poller for FanningOut<'_> {
             self.peers.cannot_fan_out.store(true, Ordering::Relaxed);
         } else if !self.all_announced().await? {
             self.all_due().await?;
-            (self.probed_at, self.probe_at) = (Instant::now(), None);
+            self.probed_at = Instant::now();
+            self.probe_at = None;
         }
         Ok(Step::Idle(None))
     }
@@ -226,7 +227,8 @@ impl<'r> FanningOut<'r> {
     /// Fans out the announced messages, and has the copies claimed. On Postgres, a notification announces them.
     /// Returns false if a probe has to follow.
     async fn all_announced(&mut self) -> Result<bool, Error> {
-        let (setup, announced) = (&self.run.setup, std::mem::take(&mut self.announced));
+        let setup = &self.run.setup;
+        let announced = std::mem::take(&mut self.announced);
         if announced.is_empty()
             || !self.refused.is_empty()
             || self.limit < MOST
@@ -263,7 +265,8 @@ impl<'r> FanningOut<'r> {
             if self.watermarks.full_scan_in(run.setup.config.poll_interval) == Duration::ZERO {
                 self.watermarks.reset();
             }
-            let (routes, marks) = (&*self.routes, self.watermarks.all());
+            let routes = &*self.routes;
+            let marks = self.watermarks.all();
             let began = Instant::now();
             let probe = with_session!(self.connection, "looking for new messages", |session| {
                 session.probe_published(routes, marks)
@@ -305,7 +308,8 @@ impl<'r> FanningOut<'r> {
 
     /// Updates the routes to fan out, which change as topics gain and lose subscribers.
     async fn update_routes(&mut self) -> Result<(), Error> {
-        let (setup, routes) = (&self.run.setup, self.run.setup.subscribed.published());
+        let setup = &self.run.setup;
+        let routes = self.run.setup.subscribed.published();
         if routes == self.routes {
             return Ok(());
         }

@@ -104,7 +104,8 @@ impl Member {
         arrival: Arrival,
     ) -> Self {
         let (wake, woken) = mpsc::unbounded_channel();
-        let (name, stop) = (kept(&origin.to_string()), many.common.stop.child_token());
+        let name = kept(&origin.to_string());
+        let stop = many.common.stop.child_token();
         let member = Self {
             name,
             wake,
@@ -297,7 +298,8 @@ impl Turns {
     }
 
     async fn turn(&self, run: &Run) -> Ended {
-        let (began, mut was_idle) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut was_idle = false;
         let is_stuck =
             || !run.context.setup.health_state.is_well() && !run.context.activity.has_claimed();
         let is_idle = || run.context.activity.is_idle() && run.admission.in_flight.is_empty();

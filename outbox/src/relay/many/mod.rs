@@ -103,7 +103,8 @@ impl Many {
     async fn follow_the_list(self: &Arc<Self>) {
         let config = &self.setup.config;
         let Some(list) = &config.outboxes else { return };
-        let (mut found, mut surveys) = (Vec::new(), BTreeMap::new());
+        let mut found = Vec::new();
+        let mut surveys = BTreeMap::new();
         // The outboxes of databases that are listed later have appeared while the relay was running.
         let mut is_late = false;
         loop {

@@ -136,7 +136,8 @@ impl<'m> Survey<'m> {
             self.follow(found).await;
         }
         let all: Vec<_> = self.members.keys().cloned().collect();
-        let (mut with_work, mut result) = (Vec::new(), Ok(()));
+        let mut with_work = Vec::new();
+        let mut result = Ok(());
         for some in all.chunks(AT_ONCE) {
             result = self.look(some, &mut with_work).await;
             if result.is_err() {
@@ -233,7 +234,8 @@ impl<'m> Survey<'m> {
         if tables.iter().all(|table| self.members[table].is_busy()) {
             return Ok(());
         }
-        let (many, mut left) = (self.many, vec![&tables[..]]);
+        let many = self.many;
+        let mut left = vec![&tables[..]];
         while let Some(tables) = left.pop() {
             let found = with_session!(self.connection, "looking for work", |session| session
                 .with_work(tables, &many.wanted));
@@ -268,7 +270,8 @@ impl<'m> Survey<'m> {
         if self.visited_at.elapsed() >= each.max(Duration::from_secs(1)) {
             let next = self.members.values().nth(self.visits % self.members.len());
             next.inspect(|member| member.wake(Reason::Purge));
-            (self.visited_at, self.visits) = (Instant::now(), self.visits + 1);
+            self.visited_at = Instant::now();
+            self.visits = self.visits + 1;
         }
     }
 }

@@ -30,7 +30,8 @@ impl CaughtUp {
         match self.target {
             _ if lag == Some(0) => (self.at, self.target) = (Some(now), None),
             Some((since, target)) if records >= target && now >= since + SETTLING => {
-                (self.at, self.target) = (Some(since), None);
+                self.at = Some(since);
+                self.target = None;
             }
             Some(_) => {}
             None => self.target = Some((now, records.saturating_add(lag.unwrap_or(0)))),
@@ -44,7 +45,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_busy_source_catches_up_with_the_time_whose_lag_it_has_read() {
-        let (mut source, began) = (CaughtUp::default(), Instant::now());
+        let mut source = CaughtUp::default();
+        let began = Instant::now();
         source.observe(Some(100), 1_000);
         tokio::time::advance(SETTLING).await;
         source.observe(Some(50), 1_099);

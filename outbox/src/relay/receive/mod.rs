@@ -117,12 +117,15 @@ impl Task<'_> {
     }
 
     async fn open_and_read(&mut self) -> Result<Infallible, Interruption> {
-        let (run, plan, lease) = (self.run, self.plan, self.run.setup.config.lease);
+        let run = self.run;
+        let plan = self.plan;
+        let lease = self.run.setup.config.lease;
         // A copy of the database in another environment must not take the records of the original.
         run.setup.check_tables(&mut self.writer.connection).await?;
         self.writer.register().await?;
 
-        let (mut start, mut held) = (plan.start(), None);
+        let mut start = plan.start();
+        let mut held = None;
         if plan.source.is_exclusive {
             let holder = *self.writer.holder.insert(Uuid::new_v4());
             while held.is_none() {
@@ -132,7 +135,8 @@ impl Task<'_> {
                 })?;
                 if let Some(row) = row {
                     start.caught_up_at = row.caught_up_at.map(Into::into);
-                    (start.position, held) = (row.position, Some((holder, asked_at + lease)));
+                    start.position = row.position;
+                    held = Some((holder, asked_at + lease));
                 } else {
                     report(run, plan, SourceState::Standby, None);
                     sleep(STANDBY.min(lease / 3)).await;

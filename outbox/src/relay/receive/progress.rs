@@ -34,13 +34,16 @@ pub(super) enum Idle {
 
 impl Progress {
     pub(super) fn failed(&mut self) {
-        (self.failed_at, self.waiting) = (Some(Instant::now()), None);
+        self.failed_at = Some(Instant::now());
+        self.waiting = None;
         // Only a lag of 0 from after the failure ends it.
         self.lag = self.lag.map(|lag| lag.max(1));
     }
 
     pub(super) fn stored(&mut self) {
-        (self.failed_at, self.waiting, self.replaced) = (None, None, None);
+        self.failed_at = None;
+        self.waiting = None;
+        self.replaced = None;
     }
 
     /// Decides whether a stalled reader is replaced now. Each new one gets twice as long, because joining a group can be slow, and

@@ -241,10 +241,8 @@ impl<'r, 't> Reading<'r, 't> {
 
     /// A full backlog is ordinary backpressure. Too many stuck messages need an operator, so they degrade the relay.
     fn report_full(&self) {
-        let (options, (backlog, _)) = (
-            &self.plan.converter.options,
-            self.counted.unwrap_or_default(),
-        );
+        let options = &self.plan.converter.options;
+        let (backlog, _) = self.counted.unwrap_or_default();
         let trouble = (backlog.stuck >= options.max_stuck).then(|| {
             format!(
                 "{} of its messages are dead, blocked or unrouted; resolve them (see `{} stats`), or raise `max_stuck`",
@@ -289,7 +287,8 @@ impl<'r, 't> Reading<'r, 't> {
     }
 
     async fn count(&mut self) -> Result<(), Failure> {
-        let (plan, began) = (self.plan, Instant::now());
+        let plan = self.plan;
+        let began = Instant::now();
         let topics = plan.converter.topics.values();
         let topics = topics.map(|accepted| (accepted.topic, accepted.versions.clone()));
         let topics: Vec<_> = topics.chain([(UNROUTED, 0..=0)]).collect();
@@ -309,7 +308,8 @@ impl<'r, 't> Reading<'r, 't> {
 
     /// Forgets the ids that were already too old when the source last caught up. A newer id may still have a duplicate in the broker.
     async fn purge(&mut self) -> Result<(), Failure> {
-        let (name, remember) = (self.plan.name, self.plan.converter.options.remember);
+        let name = self.plan.name;
+        let remember = self.plan.converter.options.remember;
         let Some(caught_up) = self
             .caught_up
             .at

@@ -39,7 +39,8 @@ impl Writer<'_> {
         id: Uuid,
         setup: &Setup,
     ) -> Result<(), Error> {
-        let (converter, mut form) = (self.converter, Form::Message);
+        let converter = self.converter;
+        let mut form = Form::Message;
         let seal = converter.outbox.settings().seal.as_ref();
         // The lease of an exclusive source is renewed on the same connection.
         let mut for_followers = setup.config.store_timeout.min(setup.config.lease) / 4;
@@ -75,7 +76,8 @@ impl Writer<'_> {
 
 /// Fails with the reason why the row must stay dead.
 fn convert(converter: &Converter, dead: &DeadRecord, form: Form) -> Result<Conversion, String> {
-    let (queue, seal) = (&dead.route.queue, converter.outbox.settings().seal.as_ref());
+    let queue = &dead.route.queue;
+    let seal = converter.outbox.settings().seal.as_ref();
     let payload = match dead.route.variant.sealed && seal::looks_sealed(&dead.payload) {
         true => {
             &seal::open(seal, &queue.topic, &dead.payload).map_err(|error| error.to_string())?

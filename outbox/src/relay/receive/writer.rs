@@ -103,17 +103,16 @@ impl<'t> Writer<'t> {
     }
 
     pub(in crate::relay) async fn register(&mut self) -> Result<(), Error> {
-        let (name, topics) = (
-            self.name(),
-            self.converter.topics.keys().copied().collect::<Vec<_>>(),
-        );
+        let name = self.name();
+        let topics = self.converter.topics.keys().copied().collect::<Vec<_>>();
         let source = with_session!(self.connection, "registering a source", |session| async {
             session.register_source(name, &topics).await?;
             session.source(name).await
         })?;
         if source.records < self.records {
             // The database has lost commits, so its count of unrouted records may be lower too.
-            (self.examined, self.examined_until) = (0, DbTime::default());
+            self.examined = 0;
+            self.examined_until = DbTime::default();
         }
         self.records = source.records;
         Ok(())
@@ -129,7 +128,8 @@ impl<'t> Writer<'t> {
 
     /// Examines the records that other builds have stored as unrouted. Returns how many of them became messages or were ignored.
     pub(super) async fn route_unrouted(&mut self) -> Result<usize, Failure> {
-        let (name, mut routed) = (self.name(), 0);
+        let name = self.name();
+        let mut routed = 0;
         let source = with_session!(self.connection, "reading a source's progress", |session| {
             session.source(name)
         })?;
@@ -204,7 +204,8 @@ impl<'t> Writer<'t> {
                 Ok(Some((size, stored))) => {
                     pending.stored.extend(stored);
                     pending.items.drain(..size);
-                    (pending.limit, form) = (Some(2 * size), Form::Message);
+                    pending.limit = Some(2 * size);
+                    form = Form::Message;
                 }
                 Err(Failure::Fenced) => return Err(Failure::Fenced),
                 Err(Failure::Error(error)) => {
@@ -227,8 +228,11 @@ impl<'t> Writer<'t> {
         items: &[Item],
         form: Form,
     ) -> Result<Option<(usize, Vec<Uuid>)>, Failure> {
-        let (name, mut converted) = (self.name(), Vec::new());
-        let (mut taken, mut bytes, mut refused) = (0, 0, Vec::new());
+        let name = self.name();
+        let mut converted = Vec::new();
+        let mut taken = 0;
+        let mut bytes = 0;
+        let mut refused = Vec::new();
         while bytes < TRANSACTION_BYTES
             && let Some(Item { record, replaces }) = items.get(taken)
         {
@@ -310,7 +314,8 @@ impl<'t> Writer<'t> {
         }: &Converted,
         novelty: Novelty,
     ) -> &'static str {
-        let (topic, version) = (row.topic, row.version.unsigned_abs());
+        let topic = row.topic;
+        let version = row.version.unsigned_abs();
         if let Some(loss) = row.loss().filter(|_| novelty != Novelty::Repeat) {
             tracing::error!(source = self.name(), "{loss}");
             meter::source_gap(kept(self.name()));

@@ -87,7 +87,8 @@ impl<'a> Readers<'a> {
 
     /// Fails if a relay would never pass the rows of this route to the entry.
     fn check_route(&self, entry: &AnyEntry, route: &Route<String>) -> Result<(), String> {
-        let (version, lineage) = (route.variant.number(), &entry.info.lineage);
+        let version = route.variant.number();
+        let lineage = &entry.info.lineage;
         if !entry.versions().contains(&version) {
             return Err(Undecodable::of_version(version).to_string());
         }

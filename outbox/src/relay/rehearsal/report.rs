@@ -56,7 +56,9 @@ impl RehearsalReport {
 
 impl fmt::Display for RehearsalReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (passed, failed, unread) = (self.passed, self.failed, self.unread);
+        let passed = self.passed;
+        let failed = self.failed;
+        let unread = self.unread;
         let verdict = match (failed, unread) {
             (0, 0) => "passed",
             (0, _) => "incomplete",

@@ -119,7 +119,8 @@ impl Admitted {
 impl Outage {
     /// Returns to rounds of one trial.
     fn single_trials(&mut self) {
-        (self.further_trials, self.spare_trials) = (0, 0);
+        self.further_trials = 0;
+        self.spare_trials = 0;
     }
 
     fn may_open_round(&self, wait: Wait, now: Instant) -> bool {
@@ -151,7 +152,8 @@ impl Availability {
         match outage.wait {
             None => {}
             Some(wait) if outage.may_open_round(wait, at) => {
-                (outage.on_trial, outage.spare_trials) = (true, outage.further_trials);
+                outage.on_trial = true;
+                outage.spare_trials = outage.further_trials;
                 admitted.trial_of = Some(Arc::clone(self));
             }
             Some(_) => outage.spare_trials = outage.spare_trials.checked_sub(1)?,
@@ -222,7 +224,8 @@ impl Availability {
     /// Records a failure that may concern only its message. Returns how long to postpone the message.
     fn doubtful(&self, outage: &mut Outage, admitted: &Admitted, failures: u32) -> Duration {
         let now = Instant::now();
-        (outage.doubtful, outage.is_reported) = (outage.doubtful.saturating_add(1), true);
+        outage.doubtful = outage.doubtful.saturating_add(1);
+        outage.is_reported = true;
         let length = match outage.wait {
             None if outage.doubtful >= DOUBTFUL_IN_A_ROW => Some(FIRST_WAIT),
             Some(wait) if admitted.at > wait.began && wait.left(now).is_zero() => Some(wait.next()),
@@ -257,7 +260,8 @@ impl Availability {
             ended: Instant::now(),
             answer: Answer::Unavailable { others_passed },
         };
-        let (now, mut outage) = (attempt.ended, self.locked());
+        let now = attempt.ended;
+        let mut outage = self.locked();
         self.has_failures.store(true, Ordering::Relaxed);
         if let Finding::Doubtful(failures) = outage.blame.failed(attempt)
             && asked.is_zero()
@@ -286,7 +290,8 @@ impl Availability {
 
     /// Records that an attempt reported how long the outage will last. Such a wait applies to all relays.
     pub(crate) fn missing_for(&self, left: Duration, why: &str) {
-        let (began, mut outage) = (Instant::now(), self.locked());
+        let began = Instant::now();
+        let mut outage = self.locked();
         outage.single_trials();
         let is_known = |wait: Wait| wait.left(began) + FIRST_WAIT > left;
         if outage.wait.is_some_and(is_known) {
@@ -325,7 +330,8 @@ impl Availability {
         if left.is_none() && !self.is_unavailable() {
             return;
         }
-        let (now, mut outage) = (Instant::now(), self.locked());
+        let now = Instant::now();
+        let mut outage = self.locked();
         match (left, outage.wait) {
             (Some(left), wait) => {
                 outage.single_trials();
@@ -369,7 +375,9 @@ impl Availability {
             None => outage.is_reported,
         };
         if is_news {
-            (outage.wait, outage.doubtful, outage.is_reported) = (None, 0, false);
+            outage.wait = None;
+            outage.doubtful = 0;
+            outage.is_reported = false;
             outage.single_trials();
             self.is_unavailable.store(false, Ordering::Relaxed);
         }

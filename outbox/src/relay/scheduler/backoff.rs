@@ -158,7 +158,8 @@ mod tests {
         let mut backoff = Backoff::default();
         for _ in 0..2 {
             for most in [100, 200, 400, 800, 1_600].into_iter().chain([2_000; 40]) {
-                let (pause, most) = (backoff.next(), Duration::from_millis(most));
+                let pause = backoff.next();
+                let most = Duration::from_millis(most);
                 assert!(
                     (most / 2..=most).contains(&pause),
                     "{pause:?} of at most {most:?}"

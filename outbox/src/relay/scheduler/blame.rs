@@ -141,7 +141,8 @@ impl Blame {
             is_ambiguous: false,
             others_passed: false,
         });
-        (record.failures, record.last_failure) = (record.failures.saturating_add(1), now);
+        record.failures = record.failures.saturating_add(1);
+        record.last_failure = now;
         let doubtful = Finding::Doubtful(record.failures);
         let finding = match attempt.answer {
             Answer::Unavailable { others_passed } => {

@@ -51,9 +51,8 @@ mod tests {
     /// The patience after a second in which a task waited this long every 10 ms.
     fn patience_after(wait: u64) -> Option<u128> {
         let start = Instant::now();
-        let (mut congestion, at) = (Congestion::new(start), |millis| {
-            start + Duration::from_millis(millis)
-        });
+        let mut congestion = Congestion::new(start);
+        let at = |millis| start + Duration::from_millis(millis);
         (0..100).for_each(|n| congestion.waited(at(10 * n), at(10 * n + wait)));
         congestion.patience(at(1_000)).map(|left| left.as_millis())
     }

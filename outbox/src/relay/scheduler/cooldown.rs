@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn only_a_busy_task_cools_down() {
-        let (mut cooldown, now) = (usual(), Instant::now());
+        let mut cooldown = usual();
+        let now = Instant::now();
         let claims = [now, now + SOON, now + SOON + CLAIM_COOLDOWN + BUSY_MARGIN];
         assert_eq!(
             claims.map(|at| after_claim(&mut cooldown, at, false)),
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_task_is_not_busy_while_all_its_claims_come_with_notifications() {
-        let (mut cooldown, now) = (usual(), Instant::now());
+        let mut cooldown = usual();
+        let now = Instant::now();
         let notified = [true, true, false, true, true, true];
         assert_eq!(
             notified.map(|it| after_claim(&mut cooldown, now, it).is_some()),
@@ -162,7 +164,8 @@ mod tests {
 
     #[test]
     fn max_delay_follows_every_round_without_a_backlog() {
-        let (delay, now) = (Duration::from_millis(100), Instant::now());
+        let delay = Duration::from_millis(100);
+        let now = Instant::now();
         let mut cooldown = Cooldown {
             max_delay: Some(delay),
             ..usual()
@@ -175,7 +178,8 @@ mod tests {
 
     #[test]
     fn idle_wait_is_shortened_only_while_the_task_is_busy() {
-        let (poll, now) = (Duration::from_secs(1), Instant::now());
+        let poll = Duration::from_secs(1);
+        let now = Instant::now();
         let mut cooldown = Cooldown {
             has_listener: true,
             ..usual()

@@ -39,8 +39,8 @@ impl Evidence {
             false => (answers.failed - before.failed) as f64 / (answers.all - before.all) as f64,
         };
         if self.comparisons == MOST_COMPARISONS {
-            (self.comparisons, self.others_failed) =
-                (MOST_COMPARISONS / 2, self.others_failed / 2.0);
+            self.comparisons = MOST_COMPARISONS / 2;
+            self.others_failed = self.others_failed / 2.0;
         }
         self.comparisons += 1;
         self.others_failed += rate;

@@ -110,10 +110,14 @@ impl Isolation {
     /// Call this before `admit` and `waits_until`. `is_idle` is true if every row in flight has a parked outcome. `is_safe_to_crash` also
     /// requires that none of those outcomes is from an isolated run.
     pub(crate) fn update(&mut self, now: Instant, is_idle: bool, is_safe_to_crash: bool) {
-        (self.now, self.is_safe_to_crash) = (now, is_safe_to_crash);
+        self.now = now;
+        self.is_safe_to_crash = is_safe_to_crash;
         if self.is_running() && is_idle && self.claims == 0 {
-            (self.phase, self.pause_at, self.period) = (Phase::Shared, now, self.lease);
-            (self.forget_at, self.others_first_until) = (now + self.lease, now + LONGEST_ROUND);
+            self.phase = Phase::Shared;
+            self.pause_at = now;
+            self.period = self.lease;
+            self.forget_at = now + self.lease;
+            self.others_first_until = now + LONGEST_ROUND;
         }
         if self.is_paused() && now >= self.pause_at + self.period {
             self.period = (self.period * 2).min(LONGEST_PAUSE);
@@ -156,7 +160,8 @@ impl Isolation {
 
     pub(crate) fn found_suspect(&mut self, task: Claimant, now: Instant) {
         if !self.any(|waits| waits.has_suspect) && now >= self.forget_at {
-            (self.pause_at, self.period) = (now + self.lease, self.lease);
+            self.pause_at = now + self.lease;
+            self.period = self.lease;
         }
         self.forget_at = now + self.lease;
         self.rounds[task as usize][1].has_suspect = true;

@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn lanes_with_a_backlog_get_equal_parts_and_the_others_keep_a_few_rows() {
         for (rows, quiet) in [(256, 0), (768, 0), (1_000, 0), (1_000, 10)] {
-            let (mut backlogs, mut sums) = (LaneBacklogs::default(), [0; LANES]);
+            let mut backlogs = LaneBacklogs::default();
+            let mut sums = [0; LANES];
             backlogs.has_more[quiet..].fill(true);
             for _ in 0..3 * LANES {
                 let limits = limits(&mut backlogs, rows, 2_000);

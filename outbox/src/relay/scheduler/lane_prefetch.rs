@@ -57,7 +57,8 @@ impl LanePrefetch {
         if in_flight == 0 || done != self.progress.0 {
             self.progress = (done, now);
         } else if now - self.progress.1 >= Self::STALL {
-            (self.progress.1, self.stalled) = (now, self.stalled + spare);
+            self.progress.1 = now;
+            self.stalled = self.stalled + spare;
         }
         self.stalled = self.stalled.min(in_flight);
         let rows = self.rows(in_flight, done, now);
@@ -66,7 +67,8 @@ impl LanePrefetch {
 
     /// Returns how many rows to prefetch, given that `in_flight` rows are in flight and `done` rows have been finished by `now`.
     fn rows(&mut self, in_flight: usize, done: u64, now: Instant) -> usize {
-        let (finished, took) = (done - self.done, now.duration_since(self.at));
+        let finished = done - self.done;
+        let took = now.duration_since(self.at);
         let is_over = finished >= self.rows as u64 || took >= self.buffer;
         if is_over && (finished > 0 || in_flight > 0) {
             let rows = u128::from(finished) * self.buffer.as_micros() / took.as_micros().max(1);
@@ -77,7 +79,8 @@ impl LanePrefetch {
         }
         if is_over || in_flight == 0 {
             // Start a new sample. Time that a lane spends waiting for a claim must not make it look slow.
-            (self.done, self.at) = (done, now);
+            self.done = done;
+            self.at = now;
         }
         self.rows
     }

@@ -441,7 +441,8 @@ mod tests {
         for (starts, per) in [(7, 1), (100, 1), (3, 60), (1_000_000_000, 1), (u32::MAX, 1)] {
             let (mut bucket, now) = tokens(starts, Duration::from_secs(per));
             let burst = bucket.size as usize;
-            let (mut at, mut started) = (now, 0_usize);
+            let mut at = now;
+            let mut started = 0_usize;
             while at < now + Duration::from_secs(2) && started < 10_000 {
                 match bucket.take(1, at) {
                     None => started += 1,

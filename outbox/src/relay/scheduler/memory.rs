@@ -80,7 +80,9 @@ impl QueueBudget {
 
     /// Reserves room for one of `claims` claims that begin together. It is always enough for one message.
     pub(crate) fn reserve(&self, claims: usize) -> Reservation {
-        let (budget, held, mut bytes) = (&self.budget, self.held.load(Relaxed), 0);
+        let budget = &self.budget;
+        let held = self.held.load(Relaxed);
+        let mut bytes = 0;
         budget.used.update(Relaxed, Relaxed, |used| {
             let room = budget.size.saturating_sub(used + held) / 2;
             // The driver has its own copy of a claim's rows for a moment.

@@ -215,7 +215,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_message_is_offered_once_it_has_used_as_many_attempts_here_as_it_has_left() {
         for (first_attempt_here, offered_attempt) in [(1, 6), (6, 9), (9, 10)] {
-            let (mut offers, message) = (Offers::new(Duration::from_secs(2)), Uuid::nil());
+            let mut offers = Offers::new(Duration::from_secs(2));
+            let message = Uuid::nil();
             for attempt in first_attempt_here..offered_attempt {
                 assert!(!is_offered(&mut offers, message, attempt));
                 fail(&mut offers, message);

@@ -62,7 +62,8 @@ impl AdaptivePrefetch {
             self.pace = in_a_moment
                 .clamp(self.pace / 2, self.pace * 2 + 1)
                 .min(self.rows);
-            (self.done, self.at) = (done, now);
+            self.done = done;
+            self.at = now;
         }
         self.rows
     }
@@ -76,10 +77,13 @@ mod tests {
     fn prefetch_follows_the_handler_rate_within_its_bounds() {
         let start = Instant::now();
         let mut prefetch = AdaptivePrefetch::new(256, 0, start);
-        let (mut rows, mut done, mut now) = (0, 0, start);
+        let mut rows = 0;
+        let mut done = 0;
+        let mut now = start;
         let mut claims = |each: u64, after: Duration, claims: usize| {
             for _ in 0..claims {
-                (done, now) = (done + each, now + after);
+                done = done + each;
+                now = now + after;
                 rows = prefetch.rows(done, now);
             }
             rows

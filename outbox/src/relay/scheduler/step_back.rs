@@ -147,7 +147,8 @@ impl StepBack {
 
     pub(crate) fn succeeded(&mut self, message: Uuid) {
         self.offers.succeeded(message);
-        (self.succeeded_at, self.series) = (Some(Instant::now()), None);
+        self.succeeded_at = Some(Instant::now());
+        self.series = None;
         self.made_all_wait_at = None;
     }
 
@@ -187,8 +188,9 @@ impl StepBack {
             offered_up_to: None,
             offered_lanes: [None; LANES],
         });
-        (series.last, series.version, series.outage_until) =
-            (now, version, outage.map(|wait| now + wait));
+        series.last = now;
+        series.version = version;
+        series.outage_until = outage.map(|wait| now + wait);
         if !series.subjects.contains(&subject) {
             series.newest_at = now;
         }
@@ -206,7 +208,8 @@ impl StepBack {
 
     /// Records that no peer has taken a lane which this relay declined. The relay then resumes for a while.
     pub(crate) fn took_back(&mut self, lane: usize) {
-        (self.needed_at, self.unread[lane]) = (Some(Instant::now()), None);
+        self.needed_at = Some(Instant::now());
+        self.unread[lane] = None;
         self.offers.took_back(lane);
         self.update();
     }
@@ -317,8 +320,8 @@ impl StepBack {
             Subject::Message(_) => {
                 let keeps_failing = keeps_failing || (has_failed_here && has_outage);
                 if keeps_failing && Some(row.due_at) > series.offered_up_to {
-                    (series.offered_up_to, series.paused_until) =
-                        (Some(row.claimed_at), now + self.offer_lasts);
+                    series.offered_up_to = Some(row.claimed_at);
+                    series.paused_until = now + self.offer_lasts;
                 }
                 !keeps_failing || now >= series.paused_until
             }
@@ -370,7 +373,8 @@ impl StepBack {
             .series
             .as_ref()
             .filter(|_| self.promising_peers().next().is_some());
-        let (is_away, is_recent) = (self.is_away(), |at: Instant| at.elapsed() < DECLINED_FOR);
+        let is_away = self.is_away();
+        let is_recent = |at: Instant| at.elapsed() < DECLINED_FOR;
         let has_reader = |version| {
             self.peers
                 .iter()

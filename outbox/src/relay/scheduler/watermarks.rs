@@ -119,7 +119,8 @@ impl Watermarks {
     /// Updates the watermarks from the result of a probe. `cutoff` is true if the probe searched only up to a drain's cutoff.
     pub(crate) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
         if std::mem::take(&mut self.is_rewound) || self.are_reset() {
-            (self.full_scan_at, self.full_scan_took) = (Instant::now(), took);
+            self.full_scan_at = Instant::now();
+            self.full_scan_took = took;
         }
         let behind_now = Some(behind(probe.now));
         let all_ended = Some(behind(probe.now.plus(self.lease)));

@@ -69,7 +69,8 @@ pub(in crate::relay) fn setup_of(
 ) -> Result<Setup, Error> {
     let is_free = |entry: &&AnyEntry| entry.info.order == Order::None;
     let (free, in_order): (Vec<_>, Vec<_>) = builder.entries.iter().partition(is_free);
-    let (mut served, mut limits) = (Vec::new(), SharedLimits::new());
+    let mut served = Vec::new();
+    let mut limits = SharedLimits::new();
     for entry in free {
         for version in Served::versions(entry, &builder.config, &state, &mut limits) {
             let version = version?;

@@ -97,7 +97,8 @@ fn handlers(relay: &LiveRelay) -> impl Iterator<Item = Named<'_>> {
 
 impl Rename<'_> {
     pub(super) fn warning(&self, command: &str) -> String {
-        let (from, function) = (self.from, self.to.function);
+        let from = self.from;
+        let function = self.to.function;
         let [old, new] = [from, self.to.queue].map(|queue| match queue.name() {
             Some("") => "the handler without a name".to_owned(),
             name => format!("the subscriber `{}`", name.unwrap_or_default()),

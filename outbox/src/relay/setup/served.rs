@@ -63,7 +63,8 @@ impl Ordered {
         served: &mut Vec<Served>,
     ) -> Vec<Self> {
         let mut topics: Vec<&str> = Vec::new();
-        let (mut published, mut subscribers) = (Vec::new(), Vec::new());
+        let mut published = Vec::new();
+        let mut subscribers = Vec::new();
         for (entry, first) in entries {
             let topic = entry.info.topic;
             let has_name = entry.info.subscriber.is_some();
@@ -182,8 +183,11 @@ impl Served {
         state: &AnyState,
         shared: &mut SharedLimits,
     ) -> impl Iterator<Item = Result<Self, Error>> + use<> {
-        let (policy, work, module) = (entry.policy, entry.work, entry.module);
-        let (topic, handler) = (entry.info.topic, entry.info.name);
+        let policy = entry.policy;
+        let work = entry.work;
+        let module = entry.module;
+        let topic = entry.info.topic;
+        let handler = entry.info.name;
         let is_typed = entry.info.reads.is_some();
         let queue = match entry.info.subscriber {
             Some(name) => Queue::of_subscriber(topic, name),
@@ -316,7 +320,8 @@ impl Served {
         let Work::Many(Callee::Handler(_)) = self.work else {
             return Ok(());
         };
-        let (batch, handler) = (self.batch, self.handler);
+        let batch = self.batch;
+        let handler = self.handler;
         match prefetch {
             Some(prefetch) if batch > prefetch => Err(Error::config(format!(
                 "handler `{handler}` takes batches of {batch} messages, more than the relay's prefetch of {prefetch}; \

@@ -27,7 +27,8 @@ impl Setup {
         let Work::Many(Callee::Sink(exit)) = served.work else {
             return Ok(());
         };
-        let (topic, config) = (served.topic, &self.config);
+        let topic = served.topic;
+        let config = &self.config;
         let timeout = config
             .sink_check_timeout
             .unwrap_or(DEFAULT_TIMEOUT.min(config.store_timeout));

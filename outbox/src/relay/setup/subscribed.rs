@@ -82,7 +82,8 @@ impl Subscribed {
         relay_name: Option<&str>,
         table: &Table,
     ) -> Self {
-        let (mut named, mut unnamed) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut unnamed = Vec::new();
         for served in served {
             let published = served.route.in_queue(Queue::published(served.topic));
             match served.has_name() {

@@ -101,10 +101,8 @@ const BYTES: [u32; 3] = [1, 40, u32::MAX];
 
 impl Script {
     async fn unordered(&mut self) -> Result<String, sqlx::Error> {
-        let (variant, watermark) = (
-            Variant::new("plain", 1).expect("a version"),
-            Watermark::default(),
-        );
+        let variant = Variant::new("plain", 1).expect("a version");
+        let watermark = Watermark::default();
         let route = Route::unordered(pick(&UNORDERED), variant);
         let mut claim = Claim {
             route,
@@ -144,7 +142,8 @@ impl Script {
             }
             2 => {
                 // The databases order leases with the same deadline differently, so take them all.
-                (claim.limit, claim.bytes) = (1_000, u32::MAX);
+                claim.limit = 1_000;
+                claim.bytes = u32::MAX;
                 let reclaimed = self
                     .session
                     .reclaim(&claim, &Config::default().retry, false)
@@ -166,9 +165,12 @@ impl Script {
     }
 
     async fn ordered(&mut self) -> Result<String, sqlx::Error> {
-        let (queue, text) = (pick(&ORDERED), pick(&KEYS));
-        let (key, session) = (LaneKey::of(Some(text)), &mut self.session);
-        let (lane, token) = (key.lane(), self.tokens.get(&queue).copied());
+        let queue = pick(&ORDERED);
+        let text = pick(&KEYS);
+        let key = LaneKey::of(Some(text));
+        let session = &mut self.session;
+        let lane = key.lane();
+        let token = self.tokens.get(&queue).copied();
         let answer = match (below(16), token) {
             (0..3, _) | (_, None) => {
                 let taken = session.take_lanes(self.relay, queue, &[lane], HOUR).await?;
@@ -262,7 +264,8 @@ impl Script {
             .filter(|it| it.0 == queue)
             .map(|it| it.2.id)
             .collect();
-        let (limit, all) = (1 + below(3) as u32, 0..rows.len());
+        let limit = 1 + below(3) as u32;
+        let all = 0..rows.len();
         let next = OrderedClaim {
             relay: self.relay,
             queue,
@@ -316,14 +319,14 @@ impl Script {
     async fn on_a_claim(&mut self) -> Result<String, sqlx::Error> {
         let index = below(self.claims.len());
         let (queue, token, row) = &self.claims[index];
-        let (lease, key) = (
-            LeaseId {
-                message: row.id,
-                token: *token,
-            },
-            LaneKey::of(row.key.as_deref()),
-        );
-        let (attempts, delay, text) = (row.attempts - 1, length(), "failed".to_owned().into());
+        let lease = LeaseId {
+            message: row.id,
+            token: *token,
+        };
+        let key = LaneKey::of(row.key.as_deref());
+        let attempts = row.attempts - 1;
+        let delay = length();
+        let text = "failed".to_owned().into();
         let verdict = match (below(10), ORDERED.contains(queue)) {
             (0, _) => {
                 return Ok(format!(
@@ -417,10 +420,8 @@ async fn compare(real: &[String], has_unwritten_rows: bool) {
 
 macro_rules! real_answers {
     ($pool:ty, $url:expr) => {{
-        let (outbox, pool) = (
-            Outbox::default(),
-            <$pool>::connect(&$url).await.expect("connects"),
-        );
+        let outbox = Outbox::default();
+        let pool = <$pool>::connect(&$url).await.expect("connects");
         outbox.migrate(&pool).await.expect("migrates");
         let store = store::reach(outbox.prepared(), &pool).expect("a store");
         let real = answers(&*store, async |topic, key, number| {
@@ -448,10 +449,8 @@ macro_rules! real_answers {
 macro_rules! on_server {
     ($pool:ty, $variable:literal) => {{
         let url = std::env::var($variable).expect("run this test with scripts/test");
-        let (server, name) = (
-            <$pool>::connect(&url).await.expect("connects"),
-            format!("t{}", Uuid::new_v4().simple()),
-        );
+        let server = <$pool>::connect(&url).await.expect("connects");
+        let name = format!("t{}", Uuid::new_v4().simple());
         server
             .execute(AssertSqlSafe(format!("CREATE DATABASE {name}")))
             .await

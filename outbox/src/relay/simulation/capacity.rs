@@ -19,7 +19,8 @@ const LARGE: usize = 2_000;
 
 fn fleet(topics: &[Topic], concurrency: usize, relays: usize) -> Fleet {
     let mut settings = Settings::usual(topics.to_vec(), one_in(2));
-    (settings.concurrency, settings.prefetch_bytes) = (concurrency, BUDGET);
+    settings.concurrency = concurrency;
+    settings.prefetch_bytes = BUDGET;
     Fleet::new(settings, relays)
 }
 

@@ -131,7 +131,8 @@ impl Checker {
 
     /// Returns the message's number.
     pub(super) fn published(&mut self, message: Message, now: DbTime) -> usize {
-        let (number, subscribers) = (self.messages.len(), message.topic.subscribers);
+        let number = self.messages.len();
+        let subscribers = message.topic.subscribers;
         self.messages.push(message);
         for subscriber in subscribers {
             let sequence = self

@@ -229,7 +229,8 @@ fn drains(fleet: &mut Fleet) {
         fleet.processes[0].run.context.stop.cancel();
         fleet.within(HANDOVER, Fleet::has_stopped);
     }
-    let (serving, topic) = (fleet.processes.len(), pick(&[PLAIN, ORDERED]));
+    let serving = fleet.processes.len();
+    let topic = pick(&[PLAIN, ORDERED]);
     fleet.settings.mode = Mode::Drain;
     for outage in [Destination::Down, Destination::Up] {
         locked(&fleet.checker)

@@ -70,7 +70,8 @@ impl Fleet {
 
     /// Commits a message, and returns its number.
     pub(super) fn publish(&self, topic: Topic, key: &str, kind: Kind, duration: Duration) -> usize {
-        let (mut checker, mut table) = (locked(&self.checker), locked(&self.table));
+        let mut checker = locked(&self.checker);
+        let mut table = locked(&self.table);
         let key = topic
             .order
             .map_or_else(|| checker.messages.len().to_string(), |_| key.to_owned());
@@ -99,7 +100,8 @@ impl Fleet {
         self.processes.retain_mut(|it| {
             it.step(from, self.now) && !locked(&self.checker).crashed.contains(&it.id)
         });
-        let (mut checker, mut table) = (locked(&self.checker), locked(&self.table));
+        let mut checker = locked(&self.checker);
+        let mut table = locked(&self.table);
         table.now = self.now;
         checker.check_settled(&mut table);
         let violations = std::mem::take(&mut checker.violations);

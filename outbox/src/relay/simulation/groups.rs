@@ -18,7 +18,8 @@ use crate::{
 pub(super) fn run(seed: u64) {
     RANDOM.set(Some(seed));
     let mut settings = Settings::usual(DOOR.to_vec(), !one_in(4));
-    (settings.lease, settings.concurrency) = (millis(6_000), pick(&[4, 64]));
+    settings.lease = millis(6_000);
+    settings.concurrency = pick(&[4, 64]);
     let mut fleet = Fleet::new(settings, 0);
     match seed % 5 {
         0 | 1 => replicas_hold_whole_lanes(&mut fleet),

@@ -160,10 +160,8 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
 fn a_message_leaves_a_broken_replica_although_its_lane_is_busy() {
     RANDOM.set(Some(first_seed()));
     let mut fleet = fleet(&[ORDERED], 2, 1, Defect::Errors);
-    let (queue, broken) = (
-        Queue::published(ORDERED.name),
-        fleet.processes[0].run.context.id,
-    );
+    let queue = Queue::published(ORDERED.name);
+    let broken = fleet.processes[0].run.context.id;
     let lane = (0..LANES).find(|lane| locked(&fleet.table).holds(broken, queue, *lane, None));
     let keys = (0..).map(|n| format!("key-{n}"));
     let mut keys = keys.filter(|key| Some(LaneKey::of(Some(key)).lane()) == lane);

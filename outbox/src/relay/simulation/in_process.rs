@@ -18,7 +18,8 @@ fn idle_relay(topic: Topic) -> Fleet {
     let mut fleet = Fleet::new(Settings::usual(vec![topic], false), 0);
     let mut table = locked(&fleet.table);
     table.publisher = Some(tokio::sync::broadcast::Sender::new(32));
-    (table.has_unwritten_rows, table.lanes_at_once) = (false, 1);
+    table.has_unwritten_rows = false;
+    table.lanes_at_once = 1;
     drop(table);
     fleet.start();
     fleet.wait(millis(5_000));

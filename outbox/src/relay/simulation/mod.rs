@@ -75,10 +75,8 @@ fn first_seed() -> u64 {
 
 /// Runs at least this many seeds on all processors, each on a thread that is named after it.
 fn run_seeds(least: u64, run: fn(u64)) {
-    let (began, minutes) = (
-        std::time::Instant::now(),
-        variable("OUTBOX_TEST_MINUTES").unwrap_or(0),
-    );
+    let began = std::time::Instant::now();
+    let minutes = variable("OUTBOX_TEST_MINUTES").unwrap_or(0);
     let next = AtomicU64::new(0);
     let work = || {
         while let n = next.fetch_add(1, Ordering::Relaxed)

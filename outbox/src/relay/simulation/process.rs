@@ -162,8 +162,10 @@ impl Process {
             .build()
             .expect("a runtime");
         let _entered = runtime.enter();
-        let (network, clock) = (Arc::<Mutex<Network>>::default(), (Instant::now(), now));
-        let (condition, of_crashes) = (Arc::clone(&network), Arc::clone(checker));
+        let network = Arc::<Mutex<Network>>::default();
+        let clock = (Instant::now(), now);
+        let condition = Arc::clone(&network);
+        let of_crashes = Arc::clone(checker);
         let transmit = move || match *locked(&condition) {
             _ if locked(&of_crashes).crashed.contains(&id) => (STORE_TIMEOUT, true),
             Network::Good => (millis(1 + below(3)), false),

@@ -58,14 +58,14 @@ fn claimed() -> (
     };
     let (setup, common) = Settings::random().relay(service);
     let (run, outcomes) = Run::new(&setup, Mode::Serve, common);
-    let (key, mut table, claimed_at) = (LaneKey::of(Some("key")), Table::default(), Instant::now());
+    let key = LaneKey::of(Some("key"));
+    let mut table = Table::default();
+    let claimed_at = Instant::now();
     let rows = [0, 1, 2].map(|number| {
         let transaction = table.publish("ordered", "key", number, true);
         let row = table.uncommitted[&transaction].claimed(DbTime::default());
-        let (slot, lease) = (
-            run.ordered.topics[0].lanes.add(key, row.due_at),
-            Lease::new(claimed_at + millis(600_000)),
-        );
+        let slot = run.ordered.topics[0].lanes.add(key, row.due_at);
+        let lease = Lease::new(claimed_at + millis(600_000));
         let leased = Leased::new(
             &run.deliveries,
             setup.ordered[0].first,
@@ -91,7 +91,8 @@ async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
         .add(vec![(key, first), (key, second)], false)
         .remove(0);
     first.leased.lease.take();
-    let ((judged, mut verdict), halt) = (oneshot::channel(), Arc::new(Halt(Barrier::new(2))));
+    let (judged, mut verdict) = oneshot::channel();
+    let halt = Arc::new(Halt(Barrier::new(2)));
     let waker = Waker::from(Arc::clone(&halt));
     assert!(
         Pin::new(&mut verdict)
@@ -121,7 +122,8 @@ async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
 async fn a_concurrent_claim_does_not_reorder_the_outcomes_of_a_failed_key() {
     let (run, mut outcomes, key, rows) = claimed();
     let ids = rows.each_ref().map(|row| row.leased.row.id);
-    let ([first, second, third], topic) = (rows, &run.ordered.topics[0]);
+    let [first, second, third] = rows;
+    let topic = &run.ordered.topics[0];
     let (_, first) = topic
         .add(vec![(key, first), (key, second)], false)
         .remove(0);

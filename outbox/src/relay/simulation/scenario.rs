@@ -122,8 +122,9 @@ impl Scenario {
     }
 
     fn random_faults(&mut self) {
-        let (mut poisons, mut refusals, rarity) =
-            (below(3), usize::from(one_in(3)), pick(&[8, 25, 100]));
+        let mut poisons = below(3);
+        let mut refusals = usize::from(one_in(3));
+        let rarity = pick(&[8, 25, 100]);
         for _ in 0..200 {
             let topic = pick(&self.settings.topics);
             if one_in(50) {
@@ -146,10 +147,8 @@ impl Scenario {
     }
 
     fn fault(&mut self, topic: Topic) {
-        let (index, until) = (
-            below(self.processes.len()),
-            self.now.plus(millis(below(12_000))),
-        );
+        let index = below(self.processes.len());
+        let until = self.now.plus(millis(below(12_000)));
         let process = &mut self.processes[index];
         let temporary = match below(7) {
             0 | 1 => {
@@ -232,10 +231,8 @@ impl Scenario {
 
     fn lasting_fault(&mut self) {
         // The row is locked during its delivery, or during its backoff.
-        let (kind, since) = (
-            pick(&[Kind::Healthy, Kind::FailsOnce, Kind::Hangs]),
-            self.now,
-        );
+        let kind = pick(&[Kind::Healthy, Kind::FailsOnce, Kind::Hangs]);
+        let since = self.now;
         locked(&self.checker).is_hanging = true;
         // The longer call outlasts its lease, which the lock can keep from being renewed.
         self.publish(
@@ -309,7 +306,8 @@ impl Scenario {
     }
 
     fn publish(&mut self, topic: Topic, key: Option<&str>, kind: Kind, duration: Duration) {
-        let (mut checker, mut table) = (locked(&self.checker), locked(&self.table));
+        let mut checker = locked(&self.checker);
+        let mut table = locked(&self.table);
         let commits_late = key.is_none() && one_in(15);
         let key = match topic.order {
             Some(_) => key.map_or_else(|| format!("key-{}", below(12)), str::to_owned),
@@ -349,7 +347,8 @@ impl Scenario {
                 self.processes[index] = self.start();
             }
         }
-        let (mut checker, mut table) = (locked(&self.checker), locked(&self.table));
+        let mut checker = locked(&self.checker);
+        let mut table = locked(&self.table);
         table.now = self.now;
         for row in table.rows.values() {
             if row
@@ -402,11 +401,9 @@ impl Scenario {
     }
 
     fn describe(&self) -> String {
-        let (seed, time, relays) = (
-            self.seed,
-            self.now.since(DbTime::default()),
-            self.processes.len(),
-        );
+        let seed = self.seed;
+        let time = self.now.since(DbTime::default());
+        let relays = self.processes.len();
         format!(
             "OUTBOX_TEST_SEED={seed}, at {time:?}, {relays} relays, backlog {:?}, {:?}",
             self.backlog, self.settings

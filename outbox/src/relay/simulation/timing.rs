@@ -66,7 +66,8 @@ fn a_commit_is_noticed_within_the_poll_interval() {
 #[test]
 fn an_idle_relay_sends_at_most_four_operations_a_second() {
     RANDOM.set(Some(first_seed()));
-    let (relays, seconds) = (8, 30);
+    let relays = 8;
+    let seconds = 30;
     let mut fleet = Fleet::new(Settings::usual(FEATURES.concat(), true), relays);
     fleet.wait(millis(30_000));
     locked(&fleet.table).operations = 0;
@@ -96,7 +97,8 @@ fn a_start_and_a_stop_take_no_operations_for_further_ordered_topics() {
 fn listening_relays() -> Fleet {
     RANDOM.set(Some(first_seed()));
     let mut settings = Settings::usual(vec![PLAIN], true);
-    (settings.poll_interval, settings.concurrency) = (millis(600_000), 5);
+    settings.poll_interval = millis(600_000);
+    settings.concurrency = 5;
     let mut fleet = Fleet::new(settings, 4);
     fleet.wait(millis(2_000));
     fleet
@@ -135,17 +137,17 @@ fn a_message_waits_at_most_two_seconds_for_frozen_relays() {
 #[test]
 fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
     RANDOM.set(Some(first_seed()));
-    let (queue, lane) = (
-        Queue::published(ORDERED.name),
-        LaneKey::of(Some("short")).lane(),
-    );
+    let queue = Queue::published(ORDERED.name);
+    let lane = LaneKey::of(Some("short")).lane();
     let holds = |fleet: &Fleet, relay: usize| {
         locked(&fleet.table).holds(fleet.processes[relay].run.context.id, queue, lane, None)
     };
     for _ in 0..10 {
         let mut settings = Settings::usual(vec![ORDERED], true);
-        (settings.poll_interval, settings.grace) = (millis(600_000), millis(30_000));
-        let (mut fleet, short) = (Fleet::new(settings, 1), millis(2_000 + below(4_000)));
+        settings.poll_interval = millis(600_000);
+        settings.grace = millis(30_000);
+        let mut fleet = Fleet::new(settings, 1);
+        let short = millis(2_000 + below(4_000));
         fleet.publish(ORDERED, "short", Kind::Healthy, short);
         fleet.publish(ORDERED, "long", Kind::Healthy, millis(20_000));
         fleet.within(millis(5_000), |it| locked(&it.checker).calls.len() == 2);

@@ -154,7 +154,9 @@ impl InFlight {
 
     /// Removes rows. Returns the attempt number of each, or `None` for a row that had already been removed.
     pub(crate) fn remove_all(&self, ids: impl IntoIterator<Item = Ticket>) -> Vec<Option<u32>> {
-        let (mut leases, mut weight, mut unordered) = (locked(&self.leases), 0, 0);
+        let mut leases = locked(&self.leases);
+        let mut weight = 0;
+        let mut unordered = 0;
         let attempts = ids.into_iter().map(|id| {
             let held = leases.remove(id)?;
             weight += held.weight;
@@ -183,7 +185,9 @@ impl InFlight {
     /// Records that a row's outcome has to wait. An ordered row then frees its capacity, because its lane limits the number of such rows.
     pub(crate) fn park(&self, id: Ticket) {
         if let Some(held) = locked(&self.leases).get(id) {
-            (held.is_parked, held.bytes, held.isolation_token) = (true, None, None);
+            held.is_parked = true;
+            held.bytes = None;
+            held.isolation_token = None;
             if held.lane.is_some() {
                 self.used
                     .fetch_sub(std::mem::take(&mut held.weight), Ordering::Relaxed);
@@ -197,7 +201,8 @@ impl InFlight {
     pub(crate) fn mark_isolated(&self, mut token: Option<OwnedSemaphorePermit>) {
         for (_, held) in &mut locked(&self.leases).0 {
             if !held.is_parked {
-                (held.is_isolated, held.isolation_token) = (true, token.take());
+                held.is_isolated = true;
+                held.isolation_token = token.take();
             }
         }
     }

@@ -63,8 +63,9 @@ pub(crate) struct View {
 impl Peers {
     pub(crate) fn new(run: &Arc<RunContext>, wake: &Arc<Wake>) -> Self {
         let setup = &run.setup;
-        let (mut indexes, mut grouped, mut of_routes) =
-            (HashMap::new(), Vec::<Vec<_>>::new(), Vec::new());
+        let mut indexes = HashMap::new();
+        let mut grouped = Vec::<Vec<_>>::new();
+        let mut of_routes = Vec::new();
         for (route, served) in setup.served.iter().enumerate() {
             let variant =
                 (!served.retry.is_ordered).then_some((served.version, served.route.variant.sealed));

@@ -77,7 +77,8 @@ impl ClaimPermits {
 
     /// Asks for permission to claim. After a refusal, wait for [`available`](Self::available).
     pub(crate) fn ask(&self, task: Claimant, request: Request) -> Option<Permit<'_>> {
-        let (mut isolation, mut token) = (self.isolation(), None);
+        let mut isolation = self.isolation();
+        let mut token = None;
         if let Some(runs) = self
             .isolated_runs
             .as_ref()
@@ -106,7 +107,8 @@ impl ClaimPermits {
     /// Completes when a permit that the task is waiting for would be granted.
     pub(crate) async fn available(&self, task: Claimant) {
         while self.is_waiting(task) {
-            let (changed, removed) = (self.changed.notified(), self.in_flight.next_removal());
+            let changed = self.changed.notified();
+            let removed = self.in_flight.next_removal();
             let Some(at) = self.isolation().waits_until(task) else {
                 return;
             };

@@ -81,7 +81,8 @@ impl Places {
     ) -> Arc<Place> {
         let mut state = locked(&self.0);
         state.clock += 1;
-        let (claimed_at, rows) = (state.clock, state.keys.entry(key).or_default());
+        let claimed_at = state.clock;
+        let rows = state.keys.entry(key).or_default();
         let is_late = rows
             .iter()
             .any(|it| it.topic == topic && it.position > position);
@@ -136,7 +137,8 @@ impl Place {
                     return false;
                 };
                 let own = rows.partition_point(|it| it.claimed_at < self.claimed_at);
-                let (topic, position) = (rows[own].topic, rows[own].position);
+                let topic = rows[own].topic;
+                let position = rows[own].position;
                 match rows[..own]
                     .iter_mut()
                     .rfind(|it| it.topic != topic && it.position < position)

@@ -99,11 +99,13 @@ impl Tallies {
 
     /// Ends the current interval. Returns its figures and the current rates, both without the idle queues.
     pub(crate) fn take(&self) -> (FiguresByQueue, Vec<RecentWork>) {
-        let (mut figures, mut activity) = (FiguresByQueue::new(), Vec::new());
+        let mut figures = FiguresByQueue::new();
+        let mut activity = Vec::new();
         let now = self.began.elapsed();
         for (name, (tally, limiter)) in &self.queues {
             let (interval, work) = locked(tally).take(now);
-            let (ended, length) = (interval.figures, now.saturating_sub(interval.began));
+            let ended = interval.figures;
+            let length = now.saturating_sub(interval.began);
             let queue = Queue::parse(name);
             if ended != Figures::default() {
                 figures.insert(queue.owned(), ended);

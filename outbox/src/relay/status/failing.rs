@@ -138,7 +138,8 @@ impl FailingState {
             streak.was_logged = true;
             warned_at.insert(topic, now);
         }
-        let (failures, first) = (streak.told.failures, streak.first);
+        let failures = streak.told.failures;
+        let first = streak.first;
         self.open.store(streaks.len(), Ordering::Relaxed);
         drop(topics);
         if warns {
@@ -166,7 +167,8 @@ impl FailingState {
         self.open.store(topics.streaks.len(), Ordering::Relaxed);
         drop(topics);
         if let Some(Streak { told, first, .. }) = ended.filter(|streak| streak.was_logged) {
-            let (handler, failures) = (told.handler, told.failures);
+            let handler = told.handler;
+            let failures = told.failures;
             let for_seconds = first.elapsed().as_secs();
             tracing::info!(
                 %id, topic, handler, failures, for_seconds,

@@ -87,7 +87,9 @@ impl Shared {
         self.update(|status| {
             status.state = state;
             if matches!(state, SourceState::Stopped | SourceState::Standby) {
-                (status.lag, status.backlog, status.stuck) = (None, 0, 0);
+                status.lag = None;
+                status.backlog = 0;
+                status.stuck = 0;
             }
         });
     }

@@ -23,7 +23,8 @@ impl LogLimiter {
             let now = Instant::now();
             let (since, said) = spoken.get_or_insert((now, 0));
             if now.duration_since(*since) >= WHILE {
-                (*since, *said) = (now, 0);
+                *since = now;
+                *said = 0;
             }
             *said = said.saturating_add(1);
             *said

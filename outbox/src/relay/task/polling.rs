@@ -89,7 +89,8 @@ pub(crate) async fn poll<P: Poller>(
     task: &mut P,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
-    let (health, mut backoff) = (&run.setup.health_state, Backoff::default());
+    let health = &run.setup.health_state;
+    let mut backoff = Backoff::default();
     while !stop.is_cancelled() {
         match task.step().await {
             Ok(Step::Again) => {}

@@ -96,7 +96,8 @@ impl Relay {
         let done = CancellationToken::new();
         let common = Common::new(&setup.config, Arc::default(), done.clone());
         let (run, mut outcomes) = Run::new(&setup, Mode::Drain, common);
-        let (admin, served) = (setup.store.admin(), &setup.served[receiver.served]);
+        let admin = setup.store.admin();
+        let served = &setup.served[receiver.served];
         let claim = Claim {
             route: served.route,
             relay: run.context.id,

@@ -79,10 +79,8 @@ impl<S: Send + Sync + 'static> Relay<S> {
         record: Record,
     ) -> Result<Option<Uuid>, Error> {
         let connection = self.setup.connection(self.setup.config.store_timeout);
-        let (mut writer, mut pending) = (
-            Writer::new(converter, connection),
-            Pending::of(vec![record]),
-        );
+        let mut writer = Writer::new(converter, connection);
+        let mut pending = Pending::of(vec![record]);
         writer.register().await?;
         let stored = writer.store(&mut pending).await;
         writer.connection.close().await;

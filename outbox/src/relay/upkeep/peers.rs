@@ -117,9 +117,8 @@ impl Reviewer<'_> {
                 self.wake.asked();
             }
         }
-        let (reported, essence) = (locked(&self.peers.reported).clone(), |it: RouteReport| {
-            (it.part, it.failing)
-        });
+        let reported = locked(&self.peers.reported).clone();
+        let essence = |it: RouteReport| (it.part, it.failing);
         let current = self
             .run
             .setup

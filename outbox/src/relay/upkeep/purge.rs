@@ -160,7 +160,8 @@ async fn purge(
     mine: &mut bool,
 ) -> Result<u64, Error> {
     // If a relay crashes while it holds the lock, another one takes over after three intervals.
-    let (relay, hold) = (run.id, interval * 3);
+    let relay = run.id;
+    let hold = interval * 3;
     let mut ages = run.setup.config.retention;
     let mut purging: Option<Purging> = None;
     let mut purged = 0;

@@ -44,7 +44,8 @@ pub(crate) async fn run(
     let mut tick = tokio::time::interval(lease / 8);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let health = &run.setup.health_state;
-    let (has_registered, mut checks) = (Arc::new(Notify::new()), JoinSet::new());
+    let has_registered = Arc::new(Notify::new());
+    let mut checks = JoinSet::new();
     checks.spawn(stranded::run(Arc::clone(run), Arc::clone(&has_registered), done.clone()).boxed());
     let upkeep = async {
         // While heartbeats fail, further ones would only delay the renewals.

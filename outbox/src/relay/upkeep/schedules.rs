@@ -121,7 +121,8 @@ impl Publisher<'_> {
             session.last_ticks(&ids)
         })?;
         let asked_at = Instant::now();
-        let (mut wait, mut failed) = (LONGEST, None);
+        let mut wait = LONGEST;
+        let mut failed = None;
         for scheduled in &*setup.schedules {
             if let Err(error) = self.publish(scheduled, &ticks).await {
                 failed.get_or_insert(error);
@@ -135,7 +136,9 @@ impl Publisher<'_> {
 
     /// Publishes the due ticks of one schedule, unless another relay publishes them first.
     async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
-        let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
+        let run = self.run;
+        let topic = scheduled.topic();
+        let now = ticks.now;
         let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
         let mut last = ticks.of(&scheduled.id).unwrap_or(now);
         if last > now.plus(CLOCK_TOLERANCE) {
@@ -153,7 +156,9 @@ impl Publisher<'_> {
         }
         scheduled.has_started.store(true, Relaxed);
         while let Some(due) = scheduled.due(last, replaced_until, now) {
-            let (mut messages, mut made, mut failed) = (Vec::new(), last, None);
+            let mut messages = Vec::new();
+            let mut made = last;
+            let mut failed = None;
             for tick in due.ticks {
                 let at = tick.at();
                 match scheduled.message(tick, &run.setup.outbox) {

@@ -116,7 +116,8 @@ async fn ordered_rows(run: &RunContext, connection: &mut Connection) -> Result<b
         return Ok(false);
     }
     // There are rarely any. This first check is cheaper than the exact one.
-    let (table, wanted) = ([&setup.outbox.settings().table], Wanted::new(&[], &queues));
+    let table = [&setup.outbox.settings().table];
+    let wanted = Wanted::new(&[], &queues);
     let found = with_session!(
         connection,
         "looking for undeliverable messages",
@@ -153,7 +154,8 @@ async fn ordered_rows(run: &RunContext, connection: &mut Connection) -> Result<b
 
 /// Takes rows out of their lanes, for a message type that has given up the order of an earlier version. Returns their number.
 async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error> {
-    let (holder, lanes) = (Uuid::now_v7(), (0..LANES).collect::<Vec<_>>());
+    let holder = Uuid::now_v7();
+    let lanes = (0..LANES).collect::<Vec<_>>();
     let entry = Entry {
         topic: Some(queue.to_string()),
         reason: Some("the newest version of the message is not ordered".to_owned()),

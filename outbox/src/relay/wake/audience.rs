@@ -110,7 +110,8 @@ impl<'r> Audience<'r> {
 
     /// Returns true if the relay should claim from the route.
     fn tell_route(&self, index: usize, announced: Announcement) -> bool {
-        let (wake, served) = (self.wake, &self.setup.served[index]);
+        let wake = self.wake;
+        let served = &self.setup.served[index];
         let has_copies = !served.route.queue.is_published();
         if served.route.variant != announced.variant || (announced.is_copy && !has_copies) {
             return false;

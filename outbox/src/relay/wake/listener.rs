@@ -91,7 +91,8 @@ impl fmt::Display for Ended {
 
 impl ListenerTask<'_> {
     async fn serve(&self) {
-        let (mut backoff, mut listened_before) = (Backoff::default(), false);
+        let mut backoff = Backoff::default();
+        let mut listened_before = false;
         let health_state = &self.run.setup.health_state;
         loop {
             let generation = self.run.setup.server.generation();
@@ -181,7 +182,8 @@ impl ListenerTask<'_> {
     /// Listens until the relay stops. An error in the notify leader also ends the listener, so that a relay that cannot lead does
     /// not prevent another from taking the role.
     async fn listen(&self, listener: &mut dyn Listener) -> Result<(), Ended> {
-        let (chosen, received) = (Notify::new(), WakeCounter::default());
+        let chosen = Notify::new();
+        let received = WakeCounter::default();
         let server = &self.run.setup.server;
         let leader = async {
             chosen.notified().await;
@@ -208,7 +210,9 @@ impl ListenerTask<'_> {
         chosen: &Notify,
         received: &WakeCounter,
     ) -> Result<(), Ended> {
-        let (run, mut beat_at, mut look_at) = (self.run, Instant::now(), None);
+        let run = self.run;
+        let mut beat_at = Instant::now();
+        let mut look_at = None;
         loop {
             // Ping even while notifications keep arriving, because the server ends a session that sends nothing.
             if beat_at <= Instant::now() {

@@ -147,10 +147,12 @@ impl NotifyLeader<'_> {
     ) -> Result<(), Error> {
         let (interval, notifications) = QUEUE_CHECK;
         // When the notifications so far would have ended if they had kept to `LEAST_SPACING`.
-        let (mut spaced_until, mut unchecked) = (Instant::now(), 0);
+        let mut spaced_until = Instant::now();
+        let mut unchecked = 0;
         loop {
             self.next(gate, pinged_at).await?;
-            let (now, received) = (Instant::now(), self.received.take());
+            let now = Instant::now();
+            let received = self.received.take();
             spaced_until = spaced_until.max(now) + LEAST_SPACING * received;
             if spaced_until > now + LEAST_SPACING * BURST {
                 return Ok(());
@@ -160,7 +162,9 @@ impl NotifyLeader<'_> {
                 if self.answered(gate.has_queue()).await? {
                     return Ok(());
                 }
-                (unchecked, self.checked_at, *pinged_at) = (0, Some(now), now);
+                unchecked = 0;
+                self.checked_at = Some(now);
+                *pinged_at = now;
             }
         }
     }
@@ -292,7 +296,8 @@ mod tests {
             has_queue,
             ..Recording::default()
         };
-        let (received, mut sent) = (WakeCounter::default(), 0);
+        let received = WakeCounter::default();
+        let mut sent = 0;
         let publishers = async {
             sleep(2 * AT_ONCE).await;
             while sent < 1_000 {
@@ -320,7 +325,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_cooldown_grows_with_the_load_up_to_a_hundred_milliseconds() {
         const ANSWER: Duration = Duration::from_millis(1);
-        let (gate, received) = (Recording::default(), WakeCounter::default());
+        let gate = Recording::default();
+        let received = WakeCounter::default();
         let publishers = async {
             for notifications in [1, 1, 6, 50, 1, 0] {
                 gate.is_enabled.notified().await;

@@ -117,7 +117,8 @@ impl HandlerInfo {
 
     /// Whether this is a forward. `router!` names a forward `Message => Sink`, and a function's name has no `=`.
     pub(super) const fn is_forward(&self) -> bool {
-        let (name, mut at) = (self.name.as_bytes(), 0);
+        let name = self.name.as_bytes();
+        let mut at = 0;
         while at < name.len() && name[at] != b'=' {
             at += 1;
         }

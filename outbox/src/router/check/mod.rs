@@ -110,7 +110,8 @@ pub const fn assert_valid_topic<M: Message>() {
 /// Panics unless the message that `M` names in `from` is the previous version of the same topic.
 #[track_caller]
 pub const fn assert_previous_version<M: Successor>(earlier: &str) {
-    let (topic, of_earlier) = (M::TOPIC, <M::Earlier as Message>::TOPIC);
+    let topic = M::TOPIC;
+    let of_earlier = <M::Earlier as Message>::TOPIC;
     if !same(topic, of_earlier) {
         ConstString::new()
             .and("`")
@@ -134,10 +135,8 @@ pub const fn assert_previous_version<M: Successor>(earlier: &str) {
             .and("\")`")
             .panic();
     }
-    let (version, of_earlier) = (
-        M::VERSION as usize,
-        <M::Earlier as Message>::VERSION as usize,
-    );
+    let version = M::VERSION as usize;
+    let of_earlier = <M::Earlier as Message>::VERSION as usize;
     if of_earlier >= version {
         ConstString::new()
             .and("`")
@@ -166,7 +165,8 @@ pub const fn assert_previous_version<M: Successor>(earlier: &str) {
 
 /// Whether two strings are equal. `==` is not available in `const` code.
 const fn same(a: &str, b: &str) -> bool {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
+    let a = a.as_bytes();
+    let b = b.as_bytes();
     if a.len() != b.len() {
         return false;
     }

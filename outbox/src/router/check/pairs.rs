@@ -54,7 +54,8 @@ pub(crate) const fn two_types(
         return None;
     }
     // One type has one chain of earlier versions, so the newest common version decides.
-    let (ours, theirs) = (first.lineage.version, second.lineage.version);
+    let ours = first.lineage.version;
+    let theirs = second.lineage.version;
     let version = if ours < theirs { ours } else { theirs };
     match (first.lineage.at(version), second.lineage.at(version)) {
         (Some(one), Some(other))

@@ -51,7 +51,9 @@ impl<const N: usize> Table<N> {
     pub const fn lint_required(&self, types: &Types) -> u8 {
         let mut at = 0;
         while at < types.count() {
-            let (required, mut is_read, mut is_dropped) = (types.get(at), false, false);
+            let required = types.get(at);
+            let mut is_read = false;
+            let mut is_dropped = false;
             let mut handlers = self.handlers_of(required.topic, required.hash);
             while let Some((_, handler)) = handlers.next() {
                 is_read |= takes(handler, required);
@@ -82,7 +84,9 @@ impl<const N: usize> Table<N> {
         if matches!(types, Types::One(_)) {
             return;
         }
-        let (mut text, mut missing, mut at) = (ConstString::new(), 0, 0);
+        let mut text = ConstString::new();
+        let mut missing = 0;
+        let mut at = 0;
         while at < types.count() {
             let message = types.get(at);
             if self

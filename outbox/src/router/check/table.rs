@@ -47,7 +47,8 @@ impl Part {
 /// The total number of handlers in the parts. A handler of an enum counts once for each variant.
 #[must_use]
 pub const fn count(parts: &[Part]) -> usize {
-    let (mut count, mut at) = (0, 0);
+    let mut count = 0;
+    let mut at = 0;
     while at < parts.len() {
         count += parts[at].count();
         at += 1;
@@ -58,7 +59,8 @@ pub const fn count(parts: &[Part]) -> usize {
 /// All handlers of all parts; `N` is their [`count`].
 #[must_use]
 pub const fn flatten<const N: usize>(mut parts: &[Part]) -> [HandlerInfo; N] {
-    let (mut all, mut filled) = ([EntryInfo::unknown("", "").get(0); N], 0);
+    let mut all = [EntryInfo::unknown("", "").get(0); N];
+    let mut filled = 0;
     while let [part, others @ ..] = parts {
         let mut n = 0;
         while n < part.count() {
@@ -68,7 +70,8 @@ pub const fn flatten<const N: usize>(mut parts: &[Part]) -> [HandlerInfo; N] {
             };
             n += 1;
         }
-        (filled, parts) = (filled + n, others);
+        filled = filled + n;
+        parts = others;
     }
     all
 }
@@ -120,7 +123,9 @@ impl<const N: usize> Table<N> {
     /// Builds the table. `handlers` is the result of [`flatten`].
     #[must_use]
     pub const fn new(mut parts: &[Part], handlers: &'static [HandlerInfo]) -> Self {
-        let (mut slots, mut places, mut index) = ([None; N], [(0, 0); N], 0);
+        let mut slots = [None; N];
+        let mut places = [(0, 0); N];
+        let mut index = 0;
         while let [part, others @ ..] = parts {
             places[part.place] = (index, index + part.count());
             while index < places[part.place].1 {
@@ -143,12 +148,14 @@ impl<const N: usize> Table<N> {
     /// Panics if a handler of the part at `place` contradicts another one.
     #[track_caller]
     pub const fn check(&self, place: usize) {
-        let ((mut at, end), mut checked) = (self.places[place], None::<HandlerInfo>);
+        let (mut at, end) = self.places[place];
+        let mut checked = None::<HandlerInfo>;
         while at < end {
             let own = self.handlers[at];
             pairs::check_subscriber(own);
             pairs::check_version(&own);
-            let (mut others, group) = (self.handlers_of(own.topic, own.hash), own.lineage.group);
+            let mut others = self.handlers_of(own.topic, own.hash);
+            let group = own.lineage.group;
             while let Some((index, other)) = others.next() {
                 if index < at {
                     pairs::check(*other, own);

@@ -6,7 +6,8 @@ use crate::event::{MessageType, Types};
 /// Returns the warning for the variant at `index` of a `derive(Event)`.
 #[must_use]
 pub const fn lint_variant(variants: &[Types], index: usize) -> u8 {
-    let (earlier, mut at) = (variants.split_at(index).0, 0);
+    let earlier = variants.split_at(index).0;
+    let mut at = 0;
     while at < variants[index].count() {
         if find(earlier, variants[index].get(at), true).is_some() {
             return lint::SAME_ROW;

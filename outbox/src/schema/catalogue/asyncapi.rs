@@ -10,7 +10,8 @@ pub(super) fn document(catalogue: &Catalogue) -> Value {
     let mut messages = Map::new();
     let mut schemas = Map::new();
     for listed in &catalogue.listed {
-        let (topic, name) = (listed.message.topic, listed.name());
+        let topic = listed.message.topic;
+        let name = listed.name();
         let channel = channels
             .entry(topic)
             .or_insert_with(|| json!({ "address": topic, "messages": {} }));
@@ -31,7 +32,8 @@ pub(super) fn document(catalogue: &Catalogue) -> Value {
 }
 
 fn operations_of(listed: &Listed) -> Vec<(String, Value)> {
-    let (topic, name) = (listed.message.topic, listed.name());
+    let topic = listed.message.topic;
+    let name = listed.name();
     let operation = |action: &str, summary: String| {
         json!({
             "action": action,

@@ -36,7 +36,8 @@ impl Admin {
             true => CANDIDATES,
             false => page.limit,
         };
-        let (mut letters, mut cursor) = (Vec::new(), page.after);
+        let mut letters = Vec::new();
+        let mut cursor = page.after;
         loop {
             let list = after(page.filter.of("list"), cursor).bind(batch);
             let rows = self.read(list).await?;
@@ -94,7 +95,9 @@ impl Admin {
         filter: &Filter,
         limit: u64,
     ) -> Result<Vec<DeadReason>, sqlx::Error> {
-        let (mut reasons, mut cursor, mut left) = (Vec::new(), None, limit);
+        let mut reasons = Vec::new();
+        let mut cursor = None;
+        let mut left = limit;
         loop {
             let list = after(filter.of("list"), cursor).bind(CANDIDATES);
             let rows = self.read(list).await?;
@@ -149,7 +152,8 @@ impl Admin {
     }
 
     async fn try_give_up(&self, id: Uuid, text: &str, entry: &Entry) -> Result<bool, sqlx::Error> {
-        let (ids, mut tx) = (&[id][..], self.executor(Access::Transaction).await?);
+        let ids = &[id][..];
+        let mut tx = self.executor(Access::Transaction).await?;
         let changed = async {
             if tx.dialect == Dialect::Postgres {
                 tx.take_from_lanes(ids).await?;
@@ -229,7 +233,8 @@ impl Admin {
             let Some(row) = tx.rows(named).await?.pop() else {
                 return Ok(false);
             };
-            let (route, is_erased) = (row.route(0)?, row.flag(9)?);
+            let route = row.route(0)?;
+            let is_erased = row.flag(9)?;
             if let Some(corrected) = corrected {
                 if is_erased || corrected.route != route {
                     return Ok(false);

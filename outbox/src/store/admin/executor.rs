@@ -101,7 +101,8 @@ impl<'c> Executor<'c> {
             ($connection:expr, $query:expr) => {{
                 use futures_util::TryStreamExt as _;
                 let mut answers = sqlx::Executor::fetch_many($connection, $query);
-                let (mut rows, mut changed) = (Vec::new(), 0);
+                let mut rows = Vec::new();
+                let mut changed = 0;
                 while let Some(answer) = answers.try_next().await? {
                     match answer {
                         sqlx::Either::Left(done) => changed += done.rows_affected(),

@@ -108,7 +108,8 @@ impl Executor<'_> {
         fan_out: &OrderedFanOut,
         rows: Vec<FreshInOrder>,
     ) -> Result<u64, sqlx::Error> {
-        let (mut fresh, mut blocked) = (Vec::new(), BTreeMap::<LaneKey, Vec<Uuid>>::new());
+        let mut fresh = Vec::new();
+        let mut blocked = BTreeMap::<LaneKey, Vec<Uuid>>::new();
         for (message, key) in rows {
             let key = LaneKey::of(key.as_deref());
             match fan_out.blocked.contains(&key) {

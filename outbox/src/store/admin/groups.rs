@@ -90,7 +90,8 @@ impl Executor<'_> {
         queue: Queue<&str>,
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
         let queues = async {
-            let (name, mut queues) = (queue.name().unwrap_or_default(), Vec::new());
+            let name = queue.name().unwrap_or_default();
+            let mut queues = Vec::new();
             let all = self.all_subscribers().await?;
             for row in self
                 .rows(topics::SQL.statement("members").bind(queue.topic))

@@ -67,7 +67,9 @@ impl Admin {
             .only(SQL.statement("outboxes").bind(table.schema()))
             .await?
         {
-            let (schema, history, is_default) = (row.text(0)?, row.text(1)?, row.flag(2)?);
+            let schema = row.text(0)?;
+            let history = row.text(1)?;
+            let is_default = row.flag(2)?;
             match history.strip_suffix("_history") {
                 Some(name)
                     if name == table.name()

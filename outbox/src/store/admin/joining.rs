@@ -38,7 +38,8 @@ impl Executor<'_> {
         &mut self,
         wanted: &[Subscription<'_>],
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
-        let (mut topics, mut changing) = (self.members(wanted).await?, BTreeSet::new());
+        let mut topics = self.members(wanted).await?;
+        let mut changing = BTreeSet::new();
         for &Subscription { topic, name, .. } in wanted {
             if topics.entry(topic.to_owned()).or_default().lacks(name) {
                 changing.insert(topic);

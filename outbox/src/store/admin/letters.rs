@@ -180,7 +180,8 @@ pub(super) fn read_headers(json: Option<&str>) -> (BTreeMap<String, String>, Vec
         let whole = [(String::new(), json.to_owned())].into();
         return (whole, vec![String::new()]);
     };
-    let (mut headers, mut non_strings) = (BTreeMap::new(), Vec::new());
+    let mut headers = BTreeMap::new();
+    let mut non_strings = Vec::new();
     for (name, value) in values {
         let value = serde_json::from_str::<String>(value.get()).unwrap_or_else(|_| {
             non_strings.push(name.clone());

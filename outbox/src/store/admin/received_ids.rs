@@ -109,7 +109,8 @@ impl Known {
                 topic_hash,
                 channel_hash,
             } => {
-                (known.topic_hash, known.channel_hash) = (Some(topic_hash), channel_hash);
+                known.topic_hash = Some(topic_hash);
+                known.channel_hash = channel_hash;
             }
             Identity::Guessed { topic_hash, digest } => {
                 known.topic_hash = Some(*topic_hash);
@@ -191,7 +192,8 @@ fn judge(id: &str, row: &ReceivedRow, earlier: &mut Vec<Known>, seal: Option<&Se
     if novelty != Novelty::Repeat {
         // Replacing the first row also keeps it for as long as the new one.
         let number = earlier[0].reuses.unwrap_or(0) + 1;
-        (earlier[0].reuses, earlier[0].change) = (Some(number), Some(Change::Replace));
+        earlier[0].reuses = Some(number);
+        earlier[0].change = Some(Change::Replace);
         // An unfinished purge may have left a row with this id.
         earlier.push(Known::of(
             derived_id(id, number),
@@ -207,7 +209,8 @@ fn judge(id: &str, row: &ReceivedRow, earlier: &mut Vec<Known>, seal: Option<&Se
 fn move_digest(digest: &str, row: &ReceivedRow, earlier: &mut [Known], seal: Option<&Sealer>) {
     for known in earlier {
         if known.has_digest(digest, row.topic, seal) {
-            (known.key_hash, known.change) = (row.key_hash(), Some(Change::Replace));
+            known.key_hash = row.key_hash();
+            known.change = Some(Change::Replace);
         }
     }
 }
@@ -241,7 +244,8 @@ impl Executor<'_> {
         );
         let ids = Vec::from_iter(ids);
         let mut by_id = HashMap::with_capacity(ids.len());
-        let (mut derived, mut derived_from) = (Vec::new(), Vec::new());
+        let mut derived = Vec::new();
+        let mut derived_from = Vec::new();
         for (at, first) in self.known_ids(source, &ids).await? {
             let reuses = first.reuses.unwrap_or(0);
             for number in (reuses - COMPARED).max(0) + 1..=reuses {

@@ -109,7 +109,9 @@ impl Executor<'_> {
     ) -> Result<u64, sqlx::Error> {
         let mut records = Vec::new();
         for row in self.rows(SQL.statement("candidates").bind(&**ids)).await? {
-            let (topic, is_sealed, is_marked) = (row.text(1)?, row.flag(2)?, row.flag(4)?);
+            let topic = row.text(1)?;
+            let is_sealed = row.flag(2)?;
+            let is_marked = row.flag(4)?;
             // An operator has no key to look into a sealed payload.
             let holds_record = match is_sealed {
                 true => is_marked || topic == UNROUTED || row.text(5)?.contains(UNREADABLE),
@@ -180,9 +182,8 @@ impl Executor<'_> {
         };
         let ids = &[id][..];
         // These two match only dead letters, so they leave a follower as it is.
-        let (redrive, keep_dead) = (Action::redrive(ids, false), |error: &str| {
-            SQL.statement("mark").bind(ids).bind(error).bind(false)
-        });
+        let redrive = Action::redrive(ids, false);
+        let keep_dead = |error: &str| SQL.statement("mark").bind(ids).bind(error).bind(false);
         let delete = SQL.statement("delete").bind(id);
         let last = match (how.convert)(&dead) {
             Conversion::Failed(error) => return self.change(keep_dead(&error)).await.map(|_| None),

@@ -265,7 +265,8 @@ impl LiveRelay {
     fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         // A value or an entry in any other format was written by another program, and is ignored.
         let entries = |json: String| serde_json::from_str::<Vec<Value>>(&json).unwrap_or_default();
-        let (served, outages) = (entries(row.text(1)?), entries(row.text(5)?));
+        let served = entries(row.text(1)?);
+        let outages = entries(row.text(5)?);
         let activity: Vec<_> = serde_json::from_str(&row.text(9)?).unwrap_or_default();
         let with_report = |entry: &Value| {
             let route = route_of(entry)?;
@@ -370,6 +371,7 @@ fn route_of(entry: &Value) -> Option<Route<String>> {
 
 fn outage_of(entry: &Value) -> Option<Unavailable> {
     let since = DbTime::default().plus(Duration::from_secs(entry["since"].as_u64()?));
-    let (topic, why) = (queue_of(entry)?.to_string(), entry["reason"].as_str()?);
+    let topic = queue_of(entry)?.to_string();
+    let why = entry["reason"].as_str()?;
     Some(Unavailable::new(&topic, why, since.into()))
 }

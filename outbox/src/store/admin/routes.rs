@@ -134,7 +134,9 @@ impl Executor<'_> {
         start: Route<&str>,
         is_wanted: impl Fn(&Route<String>) -> bool + Send,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
-        let (start, mut routes, mut known) = (start.owned(), Vec::new(), 0);
+        let start = start.owned();
+        let mut routes = Vec::new();
+        let mut known = 0;
         loop {
             // Thousands of blocked keys each have a route of a few rows, so read further ahead as the list grows. That is wasted on
             // large routes, where each step finds only one.
@@ -166,7 +168,8 @@ impl Executor<'_> {
         lane: usize,
         blocked_key: Option<LaneKey>,
     ) -> Result<Vec<u32>, sqlx::Error> {
-        let (lane, mut versions) = (Some(lane), Vec::new());
+        let lane = Some(lane);
+        let mut versions = Vec::new();
         if self.dialect != Dialect::Mysql {
             let statement = SQL
                 .statement("versions")

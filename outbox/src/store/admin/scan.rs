@@ -203,7 +203,9 @@ impl PayloadScan<'_> {
             && bytes + size <= CHUNK_BYTES
         {
             self.sizes.pop_front();
-            (last, bytes, rows) = (id, bytes + size, rows + 1);
+            last = id;
+            bytes = bytes + size;
+            rows = rows + 1;
         }
         Some((last, rows))
     }

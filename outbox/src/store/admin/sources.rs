@@ -226,8 +226,10 @@ impl dyn Session + '_ {
         let mut backlog = Backlog::default();
         let mut lanes: HashMap<_, (u64, bool)> = HashMap::new();
         for row in db.end(counts).await? {
-            let (queue, lane, version, rows) =
-                (row.queue(0)?, row.small(2)?, row.count(3)?, row.rows(5)?);
+            let queue = row.queue(0)?;
+            let lane = row.small(2)?;
+            let version = row.count(3)?;
+            let rows = row.rows(5)?;
             let is_readable = topics
                 .iter()
                 .any(|(topic, versions)| *topic == queue.topic && versions.contains(&version));
@@ -314,11 +316,9 @@ async fn count(
     for (topic, _) in topics {
         let mut routes = Vec::new();
         for route in db.routes_of_topic(topic).await? {
-            let (lane, key, variant) = (
-                route.lane_column(),
-                route.blocked_key_column(),
-                route.variant,
-            );
+            let lane = route.lane_column();
+            let key = route.blocked_key_column();
+            let variant = route.variant;
             let sealed = u8::from(variant.sealed);
             routes.push((
                 route.queue.subscriber,

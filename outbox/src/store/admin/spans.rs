@@ -100,13 +100,15 @@ impl Executor<'_> {
         mut after: Route<String>,
         end: Route<String>,
     ) -> Result<Vec<Span>, sqlx::Error> {
-        let (mut spans, mut ahead) = (Vec::new(), ROUTE_ROWS);
+        let mut spans = Vec::new();
+        let mut ahead = ROUTE_ROWS;
         loop {
             let ends = SQL
                 .statement("span_ends")
                 .bind_route(&after)
                 .bind_route(&end);
-            let (mut first, mut last) = (None, None);
+            let mut first = None;
+            let mut last = None;
             for row in self.rows(ends.bind(ahead)).await? {
                 match row.flag(7)? {
                     false => first = Some(row.route(0)?),

@@ -191,7 +191,9 @@ impl FailingCount {
             (one, other) => one.or(other),
         };
         if other.last > self.last {
-            (self.last, self.error, self.id) = (other.last, other.error, other.id);
+            self.last = other.last;
+            self.error = other.error;
+            self.id = other.id;
         }
     }
 }

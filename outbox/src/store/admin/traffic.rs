@@ -88,7 +88,8 @@ impl dyn Session + '_ {
         counted_at: Option<DbTime>,
     ) -> Result<(), sqlx::Error> {
         let rows = figures.iter().map(|(queue, it)| {
-            let (delay, is_capped) = (millis(it.delay), u8::from(it.is_capped));
+            let delay = millis(it.delay);
+            let is_capped = u8::from(it.is_capped);
             json!([
                 queue.topic,
                 queue.subscriber,
@@ -159,7 +160,8 @@ impl Executor<'_> {
         };
         let mut found = Vec::new();
         if self.dialect == Dialect::Mysql {
-            let (spans, names) = (self.spans(None).await?, ["backlog", "backlog_in_span"]);
+            let spans = self.spans(None).await?;
+            let names = ["backlog", "backlog_in_span"];
             for (route, row, first) in self.over_spans(&spans, SQL, names, &[limit.into()]).await? {
                 found.push((route.queue, read(&row, first)?));
             }

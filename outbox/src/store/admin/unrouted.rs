@@ -94,7 +94,8 @@ async fn find(
     if !first.iter().filter(is_old).any(is_candidate) {
         return Ok(Vec::new());
     }
-    let (relays, pauses) = (db.part().live_relays().await?, db.part().pauses().await?);
+    let relays = db.part().live_relays().await?;
+    let pauses = db.part().pauses().await?;
     let is_unrouted = |count: &RouteCount| {
         is_candidate(count)
             && pause_of(&pauses, count.route.queue.borrowed()).is_none()

@@ -19,7 +19,8 @@ pub(crate) async fn amend(
     target: &Target,
     amendment: Amendment,
 ) -> Result<Amended, Error> {
-    let (statements, dialect) = (outbox.by_text(), on.dialect());
+    let statements = outbox.by_text();
+    let dialect = on.dialect();
     transaction::verify(outbox, on).await?;
     let mut amending = Amending {
         outbox,
@@ -109,7 +110,8 @@ impl Amending<'_, '_> {
     ///
     /// The published row is looked up first. That statement waits for a running fan-out, so the next one sees the copies.
     async fn lock(&mut self, target: &Target) -> Result<(Vec<Locked>, bool), Error> {
-        let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
+        let statements = self.outbox.by_text();
+        let dialect = self.on.dialect();
         let (named, names_a_copy) = match target {
             Target::Id(id) => {
                 let asked = json!([self.on.id(*id)]);
@@ -173,13 +175,15 @@ impl Amending<'_, '_> {
         let Some(id) = seen.first() else {
             return Ok(None);
         };
-        let (statements, asked) = (self.outbox.by_text(), json!([id, key, queue.subscriber]));
+        let statements = self.outbox.by_text();
+        let asked = json!([id, key, queue.subscriber]);
         Ok(self.rows(&statements.find_seen, &asked).await?.pop())
     }
 
     /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.
     async fn copies(&mut self, message: Uuid, has_copy: bool) -> Result<Vec<Locked>, Error> {
-        let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
+        let statements = self.outbox.by_text();
+        let dialect = self.on.dialect();
         let asked = json!([self.on.id(message)]);
         let copies = self
             .rows(statements.find_copies.of(dialect), &asked)

@@ -52,7 +52,8 @@ pub(crate) async fn receive(
     message: &str,
     fingerprint: Option<&str>,
 ) -> Result<Option<Handled>, Error> {
-    let (statements, token) = (outbox.by_text(), Uuid::new_v4());
+    let statements = outbox.by_text();
+    let token = Uuid::new_v4();
     let asked = json!([consumer, message, fingerprint, token.simple().to_string()]).to_string();
     // A conflicting row may be purged before it is read.
     for _ in 0..ATTEMPTS {
@@ -144,7 +145,8 @@ pub(crate) async fn advance(
     key: &str,
     position: &str,
 ) -> Result<bool, Error> {
-    let (statements, token) = (outbox.by_text(), Uuid::new_v4());
+    let statements = outbox.by_text();
+    let token = Uuid::new_v4();
     let asked = json!([consumer, key, position, token.simple().to_string()]).to_string();
     let is_newer = ask(on, &statements.advance, &asked).await?.is_some();
     if on.dialect() != Dialect::Mysql {

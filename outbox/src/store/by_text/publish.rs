@@ -162,7 +162,8 @@ impl Writer for Inserts<'_, '_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         self.verify_transaction().await?;
         let statements = self.outbox.by_text();
-        let (token, unknown) = (Uuid::new_v4(), self.without_copies(chunk).await?);
+        let token = Uuid::new_v4();
+        let unknown = self.without_copies(chunk).await?;
         let chunk = &*unknown;
         if chunk.is_empty() {
             return Ok(HashSet::new());
@@ -201,7 +202,8 @@ impl Writer for Inserts<'_, '_> {
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         let statements = self.outbox.by_text();
-        let (mut existing, mut others) = (self.copies(chunk).await?, chunk.to_vec());
+        let mut existing = self.copies(chunk).await?;
+        let mut others = chunk.to_vec();
         let copied = HashSet::<_>::from_iter(existing.iter().map(|copy| copy.id));
         others.retain(|row| !copied.contains(&row.id));
         if self.on.dialect == Dialect::Mysql {

@@ -57,8 +57,10 @@ pub(crate) async fn replace(
     new: &Envelope,
     late_replacements: u32,
 ) -> Result<(), Error> {
-    let (statements, dialect) = (outbox.by_text(), on.dialect());
-    let (variant, (expires_after, on_expiry, _)) = (new.variant, new.options());
+    let statements = outbox.by_text();
+    let dialect = on.dialect();
+    let variant = new.variant;
+    let (expires_after, on_expiry, _) = new.options();
     let asked = json!([
         on.id(id),
         variant.version,
@@ -76,7 +78,8 @@ pub(crate) async fn replace(
         // The server would close the connection if the packet were too large.
         let limit = on.ask(REPLACING, &statements.packet, "").await?.pop();
         let limit = read(&limit.ok_or_else(unreadable)?)?;
-        let (topic, bytes) = (new.topic, asked.len());
+        let topic = new.topic;
+        let bytes = asked.len();
         if bytes + OVERHEAD > limit {
             return Err(Error::new(Kind::TooLargeForServer {
                 topic,

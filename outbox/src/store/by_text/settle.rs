@@ -13,7 +13,8 @@ pub(crate) async fn settle(
     success: &Verdict,
 ) -> Result<bool, Error> {
     const DOING: &str = "settling the message in its handler's transaction (call `settle_in` before any other statement)";
-    let (statements, dialect) = (outbox.by_text(), on.dialect());
+    let statements = outbox.by_text();
+    let dialect = on.dialect();
     super::verify_on_sqlite(outbox, on).await?;
     let asked = json!([on.id(lease.message), on.id(lease.token)]).to_string();
     let is_mysql = dialect == Dialect::Mysql;

@@ -8,8 +8,9 @@ use crate::{
 
 impl Table {
     pub(super) fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, Locked> {
-        let (members, snapshot, until) =
-            (&claim.members, self.snapshot(), self.deadline(claim.lease));
+        let members = &claim.members;
+        let snapshot = self.snapshot();
+        let until = self.deadline(claim.lease);
         let merged: Vec<_> = (0..members.len())
             .filter(|n| !self.paused.contains(members[*n].topic))
             .collect();
@@ -21,11 +22,14 @@ impl Table {
                 Some(members[n].held_by),
             )
         };
-        let (mut result, mut taken) = (GroupRows::default(), Vec::new());
+        let mut result = GroupRows::default();
+        let mut taken = Vec::new();
         for &(lane, limit) in &claim.lanes {
-            let (mut seen, mut ends) = (Vec::new(), Vec::new());
+            let mut seen = Vec::new();
+            let mut ends = Vec::new();
             for &n in &merged {
-                let (member, mut rows) = (&members[n], self.of(Queue::published(members[n].topic)));
+                let member = &members[n];
+                let mut rows = self.of(Queue::published(members[n].topic));
                 rows.retain(|row| {
                     row.lane == Some(lane)
                         && row.is_waiting()
@@ -56,7 +60,8 @@ impl Table {
             );
         }
         taken.sort_by_key(|it| it.2.position());
-        let (mut left, mut cells) = (BytesLeft(claim.bytes), Vec::new());
+        let mut left = BytesLeft(claim.bytes);
+        let mut cells = Vec::new();
         for (rank, (n, lane, row)) in taken.into_iter().enumerate() {
             if rank >= claim.limit as usize {
                 result.has_more[lane] = true;
@@ -78,9 +83,11 @@ impl Table {
         }
         cells.sort();
         for cell in cells.chunk_by(|one, other| one.0 == other.0) {
-            let (member, number) = (&members[cell[0].0.0], cell[0].0.1);
+            let member = &members[cell[0].0.0];
+            let number = cell[0].0.1;
             let lane = self.lane(Queue::published(member.topic), number);
-            (lane.in_flight, lane.leased_until) = (member.in_flight[number].clone(), until);
+            lane.in_flight = member.in_flight[number].clone();
+            lane.leased_until = until;
             lane.in_flight.extend(cell.iter().map(|it| it.1));
         }
         let others: Vec<_> = self

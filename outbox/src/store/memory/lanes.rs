@@ -91,10 +91,8 @@ impl Table {
                 && self.subscribers.iter().any(|it| it.topic == queue.topic),
             ..LaneOverview::default()
         };
-        let (lanes, rows) = (
-            self.lanes.range((queue.owned(), 0)..(queue.owned(), LANES)),
-            self.of(*queue),
-        );
+        let lanes = self.lanes.range((queue.owned(), 0)..(queue.owned(), LANES));
+        let rows = self.of(*queue);
         let is_held = |lane: &LaneRow| lane.held_until > self.now;
         for (&(_, number), lane) in lanes.clone() {
             let is_offered = !is_held(lane)
@@ -122,7 +120,8 @@ impl Table {
 
     /// The rows that a claim or a fan-out takes. With `is_simple`, only unwritten rows from the watermarks on.
     pub(super) fn next_in_order(&self, claim: &OrderedClaim, is_simple: bool) -> Vec<&Row> {
-        let (all, mut found) = (self.of(claim.queue), Vec::new());
+        let all = self.of(claim.queue);
+        let mut found = Vec::new();
         for scan in &claim.scans {
             let rows = all
                 .iter()
@@ -176,7 +175,8 @@ impl Table {
             .iter()
             .map(|row| (row.id, row.lane.expect("it is ordered")))
             .collect();
-        let (now, until) = (self.now, self.deadline(claim.lease));
+        let now = self.now;
+        let until = self.deadline(claim.lease);
         let mut in_flight = BTreeMap::<_, Vec<_>>::new();
         for (id, lane) in &found {
             in_flight.entry(*lane).or_default().push(*id);
@@ -188,7 +188,8 @@ impl Table {
         }
         for (lane, ids) in in_flight {
             let lane = self.lane(claim.queue, lane);
-            (lane.in_flight, lane.leased_until) = (ids, until);
+            lane.in_flight = ids;
+            lane.leased_until = until;
         }
         let snapshot = Some(self.snapshot()).filter(|_| is_simple);
         let rows = found.into_iter().map(|(id, _)| {
@@ -202,7 +203,8 @@ impl Table {
     }
 
     fn restore(&mut self, queue: Queue<&str>, number: usize, by: Restorer) -> Restored {
-        let (lane, mut rows) = (self.lane(queue, number).clone(), self.of(queue));
+        let lane = self.lane(queue, number).clone();
+        let mut rows = self.of(queue);
         rows.retain(|row| {
             row.lane == Some(number)
                 && (row.unsettled > 0 || (row.is_unwritten() && lane.in_flight.contains(&row.id)))
@@ -222,10 +224,12 @@ impl Table {
             let row = self.row(*id);
             row.attempts -= u32::from(row.unsettled == 1 && row.attempts == row.error.0 + 3);
             row.attempts += u32::from(row.is_unwritten());
-            (row.unsettled, row.token) = (0, None);
+            row.unsettled = 0;
+            row.token = None;
         }
         let lane = self.lane(queue, number);
-        (lane.token, lane.in_flight) = (Some(by.token), Vec::new());
+        lane.token = Some(by.token);
+        lane.in_flight = Vec::new();
         Restored::Rows(ids.len() as u64)
     }
 }
@@ -239,11 +243,13 @@ impl Lanes for Connected {
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
         self.run(|table| {
-            let (now, mut taken) = (table.now, Vec::new());
+            let now = table.now;
+            let mut taken = Vec::new();
             for (n, (queue, number)) in lanes.iter().enumerate() {
                 let lane = table.lane(*queue, *number);
                 if lane.holder == relay || lane.held_until <= now {
-                    (lane.holder, lane.held_until) = (relay, now.plus(hold));
+                    lane.holder = relay;
+                    lane.held_until = now.plus(hold);
                     taken.push(n);
                 }
             }

@@ -63,7 +63,8 @@ impl MemoryStore {
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
         let mut table = self.table.lock().expect("not poisoned");
-        (table.now, table.process) = (self.clock.1.plus(self.clock.0.elapsed()), self.process);
+        table.now = self.clock.1.plus(self.clock.0.elapsed());
+        table.process = self.process;
         table
     }
 

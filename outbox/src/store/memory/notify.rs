@@ -21,7 +21,8 @@ struct Listening {
 impl ListenerFactory for MemoryStore {
     async fn open(&self, _: Duration) -> Result<Option<Box<dyn Listener>>, Error> {
         self.transmit().await.context("listening")?;
-        let (store, received) = (self.clone(), self.table().notifications.len());
+        let store = self.clone();
+        let received = self.table().notifications.len();
         Ok(Some(Box::new(Listening { store, received })))
     }
 

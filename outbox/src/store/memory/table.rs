@@ -99,7 +99,9 @@ impl Row {
 
     pub(crate) fn lease(&mut self, token: Uuid, unsettled: u32, until: DbTime) {
         self.attempts += 1;
-        (self.token, self.unsettled, self.leased_until) = (Some(token), unsettled, until);
+        self.token = Some(token);
+        self.unsettled = unsettled;
+        self.leased_until = until;
         (self.retry_at, self.isolated_by) = Default::default();
     }
 
@@ -137,7 +139,8 @@ impl Row {
     }
 
     fn fail(&mut self, text: &str, is_dead: bool) {
-        (self.error, self.is_dead) = ((self.attempts, Some(text.to_owned())), is_dead);
+        self.error = (self.attempts, Some(text.to_owned()));
+        self.is_dead = is_dead;
     }
 }
 
@@ -293,7 +296,8 @@ impl Table {
     }
 
     pub(super) fn renew(&mut self, leases: &[LeaseId], length: Duration) -> Renewed {
-        let (mut renewed, until) = (Renewed::default(), self.deadline(length));
+        let mut renewed = Renewed::default();
+        let until = self.deadline(length);
         for lease in leases {
             match self.held(*lease) {
                 None => {}
@@ -322,14 +326,17 @@ impl Table {
         {
             return Err(Locked);
         }
-        let (now, mut settled) = (self.now, Vec::new());
+        let now = self.now;
+        let mut settled = Vec::new();
         for Settlement { lease, verdict, .. } in batch {
             let Some(row) = self.held(*lease) else {
                 continue;
             };
             settled.push(row.id);
             row.attempts += u32::from(row.is_unwritten());
-            (row.unsettled, row.token, row.isolated_by) = (0, None, None);
+            row.unsettled = 0;
+            row.token = None;
+            row.isolated_by = None;
             match verdict.clone() {
                 Verdict::Delivered | Verdict::Kept | Verdict::Remembered => {
                     self.deleted.extend(self.rows.remove(&lease.message))
@@ -348,7 +355,8 @@ impl Table {
                     delay,
                     text,
                 } => {
-                    (row.blocked_key, row.attempts) = (key, attempts);
+                    row.blocked_key = key;
+                    row.attempts = attempts;
                     row.fail(text.stored(), false);
                     match key {
                         Some(_) => row.retry_at = now.plus(delay),
@@ -360,12 +368,15 @@ impl Table {
                     unsettled,
                     delay,
                 } => {
-                    (row.attempts, row.unsettled, row.leased_until) = (attempts, unsettled, now);
+                    row.attempts = attempts;
+                    row.unsettled = unsettled;
+                    row.leased_until = now;
                     row.due_at = delay.map_or(row.due_at, |delay| now.plus(delay));
                 }
                 Verdict::Blocked { key, delay, text } => {
                     row.fail(text.stored(), false);
-                    (row.blocked_key, row.retry_at) = (Some(key), now.plus(delay));
+                    row.blocked_key = Some(key);
+                    row.retry_at = now.plus(delay);
                 }
                 Verdict::DeadOrdered { blocks, text } => {
                     row.fail(text.stored(), true);
@@ -376,7 +387,8 @@ impl Table {
                     attempts,
                     delay,
                 } => {
-                    (row.blocked_key, row.attempts) = (Some(key), attempts);
+                    row.blocked_key = Some(key);
+                    row.attempts = attempts;
                     row.retry_at = delay.map(|delay| now.plus(delay)).unwrap_or_default();
                 }
             }
@@ -447,7 +459,8 @@ impl ExpiredRows for Reclaiming<'_> {
         for id in &ids {
             let row = self.0.row(*id);
             row.fail(reason, true);
-            (row.unsettled, row.token) = (0, None);
+            row.unsettled = 0;
+            row.token = None;
         }
         Ok(ids)
     }

@@ -123,7 +123,8 @@ pub(super) async fn claim_due(
     sql: &Arc<str>,
     claim: &Claim,
 ) -> Result<Vec<Claimed>, sqlx::Error> {
-    let (mut left, mut rows) = (BytesLeft(claim.bytes), Vec::new());
+    let mut left = BytesLeft(claim.bytes);
+    let mut rows = Vec::new();
     let mut found = due.fetch(&mut *tx);
     while let Some(row) = found.try_next().await? {
         if left.takes(bytes_of(&row)) {

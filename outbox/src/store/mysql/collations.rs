@@ -30,7 +30,8 @@ pub(super) async fn altered(store: &Mysql) -> Result<Vec<AlteredTable>, sqlx::Er
         if columns.is_empty() {
             continue;
         }
-        let (table, mut repair) = (store.table_name(table), Vec::new());
+        let table = store.table_name(table);
+        let mut repair = Vec::new();
         if definition.contains(BYTES) {
             repair.push(format!(
                 "ALTER TABLE {table} CONVERT TO CHARACTER SET utf8mb4 {BYTES};"

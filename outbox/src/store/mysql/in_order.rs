@@ -76,7 +76,8 @@ pub(super) async fn lock_next(
         return Ok(Vec::new());
     }
     leave_snapshot(&mut *tx).await?;
-    let (mut rows, mut left) = (Vec::new(), BytesLeft(claim.bytes));
+    let mut rows = Vec::new();
+    let mut left = BytesLeft(claim.bytes);
     for (scan, due) in selected {
         if left.0 == 0 {
             break;
@@ -86,7 +87,8 @@ pub(super) async fn lock_next(
             .bind_lane(claim.queue, Some(scan.number))
             .bind(claim.relay)
             .bind(scan.blocked_key.map_or(0, LaneKey::column));
-        let (mut locked, mut to_read) = (HashMap::new(), BytesLeft(left.0));
+        let mut locked = HashMap::new();
+        let mut to_read = BytesLeft(left.0);
         let mut found = query.fetch(&mut *tx);
         while let Some(row) = found.try_next().await? {
             // Rows arrive in the order of the list. In any other order, the claim would only end earlier.

@@ -98,7 +98,8 @@ async fn scan(
     for queue in queues.iter().cycle().take(length) {
         scan = scan.bind(queue.topic).bind(queue.subscriber);
     }
-    let (mut routes, mut rows) = (Vec::new(), vec![0; queues.len()]);
+    let mut routes = Vec::new();
+    let mut rows = vec![0; queues.len()];
     for row in scan.bind(SCANNED_ROWS).fetch_all(connection).await? {
         let route = row.route(0)?;
         let queue = queues.iter().position(|it| *it == queue_of(&route));
@@ -126,10 +127,8 @@ mod tests {
         async fn all_keys_are_found_after_a_timeout() -> Result<(), Box<dyn std::error::Error>> {
             let url =
                 std::env::var("OUTBOX_TEST_MARIADB").expect("run this test with scripts/test");
-            let (server, name) = (
-                MySqlPool::connect(&url).await?,
-                format!("t{}", uuid::Uuid::new_v4().simple()),
-            );
+            let server = MySqlPool::connect(&url).await?;
+            let name = format!("t{}", uuid::Uuid::new_v4().simple());
             server
                 .execute(AssertSqlSafe(format!("CREATE DATABASE {name}")))
                 .await?;
@@ -137,7 +136,8 @@ mod tests {
                 .await?;
             let outbox = crate::Outbox::default();
             outbox.migrate(&pool).await?;
-            let (mut locker, mut reader) = (pool.acquire().await?, pool.acquire().await?);
+            let mut locker = pool.acquire().await?;
+            let mut reader = pool.acquire().await?;
             locker.execute(
                 "INSERT INTO outbox (topic, payload, lane, blocked_key) \
                  WITH RECURSIVE numbers (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < 199) \

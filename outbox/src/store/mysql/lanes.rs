@@ -115,7 +115,8 @@ impl Lanes for Connected {
         let rows = for_routes(&outbox.mysql().lanes.lines, self.connection(), &routes).await?;
         let mut lines: HashMap<(usize, LaneKey), BlockedKey> = HashMap::new();
         for (route, row) in routes.iter().zip(&rows) {
-            let (is_dead, wait) = (row.flag(0)?, row.maybe_age(1)?);
+            let is_dead = row.flag(0)?;
+            let wait = row.maybe_age(1)?;
             let queue = queues.iter().position(|queue| *queue == queue_of(route));
             let Some((queue, key)) = queue
                 .zip(route.blocked_key)
@@ -130,7 +131,8 @@ impl Lanes for Connected {
                 is_dead,
                 wait,
             });
-            (line.is_dead, line.wait) = (line.is_dead || is_dead, line.wait.max(wait));
+            line.is_dead = line.is_dead || is_dead;
+            line.wait = line.wait.max(wait);
         }
         Ok(lines.into_values().collect())
     }
@@ -149,7 +151,8 @@ impl Lanes for Connected {
         let heads = for_routes(&outbox.mysql().lanes.heads, self.connection(), &routes).await?;
         probe.lanes = vec![FirstInLane::default(); lanes.len()];
         for (route, head) in routes.iter().zip(&heads) {
-            let (due, lease) = (head.maybe_time(0)?, head.maybe_time(1)?);
+            let due = head.maybe_time(0)?;
+            let lease = head.maybe_time(1)?;
             match lanes.iter().position(|(lane, _)| route.lane == Some(*lane)) {
                 Some(n) => {
                     let first = &mut probe.lanes[n];
@@ -227,7 +230,8 @@ async fn restore(
     lanes: &[LaneId<'_>],
     mut routes: Vec<Route<&str>>,
 ) -> Result<Vec<Restored>, sqlx::Error> {
-    let (statements, mut lane_of) = (&outbox.mysql().lanes, Vec::new());
+    let statements = &outbox.mysql().lanes;
+    let mut lane_of = Vec::new();
     routes.retain(|route| {
         let found = lanes
             .iter()
@@ -241,7 +245,8 @@ async fn restore(
         *longest = row.maybe_age(0)?.unwrap_or_default().max(*longest);
         rows.push(json!([hex(row.id(2)?), u8::from(row.flag(3)?)]));
     }
-    let (mut results, mut expired) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut expired = Vec::new();
     for (longest, rows) in claimed {
         if longest.is_zero() {
             results.push(Restored::Rows(rows.len() as u64));

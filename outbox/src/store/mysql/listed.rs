@@ -57,7 +57,8 @@ impl Connected {
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let (claims, listed) = (&outbox.mysql().claim, &outbox.mysql().listed);
+        let claims = &outbox.mysql().claim;
+        let listed = &outbox.mysql().listed;
         let ids = ids_json(ids.iter().copied());
         let due = super::query(&listed.claimable).bind(ids.clone());
         let expired = super::query(&listed.reclaim).bind(ids);

@@ -94,7 +94,8 @@ async fn probe(
     connection: &mut MySqlConnection,
     privilege: Privilege,
 ) -> Result<(), sqlx::Error> {
-    let (table, column) = (store.table_name(privilege.table), column(privilege.table));
+    let table = store.table_name(privilege.table);
+    let column = column(privilege.table);
     let write = match privilege.action {
         "INSERT" => format!("INSERT INTO {table} (`{column}`) VALUES (NULL)"),
         "UPDATE" => format!("UPDATE {table} SET `{column}` = NULL WHERE FALSE LIMIT 1"),

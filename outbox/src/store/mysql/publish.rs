@@ -373,7 +373,8 @@ impl Writer for Inserts<'_> {
         }
         self.verify_transaction().await?;
         let statements = &self.outbox.mysql().publish;
-        let (one, many) = (&statements.one_fresh, &statements.many_fresh);
+        let one = &statements.one_fresh;
+        let many = &statements.many_fresh;
         let written = self.write(chunk, one, many, None).await?;
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }

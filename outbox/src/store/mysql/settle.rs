@@ -126,7 +126,8 @@ struct Sorted {
 impl Sorted {
     fn add(&mut self, settlement: &Settlement) {
         let LeaseId { message, token } = settlement.lease;
-        let (id, token) = (hex(message), hex(token));
+        let id = hex(message);
+        let token = hex(token);
         match RowAction::of(&settlement.verdict) {
             RowAction::Delete => self.delivered.push(json!([id, token])),
             RowAction::Keep => self.kept.push(json!([id, token])),

@@ -72,7 +72,8 @@ async fn next(
     tx: &mut MySqlConnection,
     fan_out: &mut FanOut,
 ) -> Result<Option<u64>, sqlx::Error> {
-    let (statements, route) = (outbox.mysql(), fan_out.route);
+    let statements = outbox.mysql();
+    let route = fan_out.route;
     let fresh = super::query(&statements.subscribers.fresh)
         .bind_route(&route)
         .bind(fan_out.watermark.due.map(DbTime::micros))

@@ -98,7 +98,8 @@ pub(super) fn ids_json(ids: impl IntoIterator<Item = Uuid>) -> String {
 /// Replaces each numbered parameter by a plain `?`, and binds the values in the order in which the text uses them.
 pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
     let mut parts = text.split('?');
-    let (mut plain, mut used) = (parts.next().unwrap_or_default().to_owned(), Vec::new());
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    let mut used = Vec::new();
     for part in parts {
         let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
         let number: usize = part[..part.len() - rest.len()]

@@ -156,7 +156,8 @@ impl Catalog for Postgres {
             .bind(names(&Privilege::all()))
             .bind(PUBLIC_ROLES.to_vec());
         let memberships = self.read_as(query, |row| {
-            let (grantee, parent) = (quoted(row.try_get(0)?), quoted(row.try_get(1)?));
+            let grantee = quoted(row.try_get(0)?);
+            let parent = quoted(row.try_get(1)?);
             Ok(Exposure {
                 revocation: format!("REVOKE {parent} FROM {grantee};"),
                 grantee,

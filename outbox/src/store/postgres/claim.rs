@@ -35,10 +35,8 @@ pub(super) struct Forms {
 
 impl Forms {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>) -> Self {
-        let (many, claimed) = (
-            block!("sql/claim.sql", claim_many),
-            block!("sql/claim.sql", claimed),
-        );
+        let many = block!("sql/claim.sql", claim_many);
+        let claimed = block!("sql/claim.sql", claimed);
         let forms = |claim, crowded| {
             ["", block!("sql/claim.sql", unless_withheld)]
                 .map(|withheld| render(&[claim, withheld, crowded, claimed].join("\n")))

@@ -42,7 +42,8 @@ impl Connected {
         &mut self,
         claim: &GroupClaim,
     ) -> Result<Option<GroupRows>, sqlx::Error> {
-        let (members, lanes) = (&claim.members, &claim.lanes);
+        let members = &claim.members;
+        let lanes = &claim.lanes;
         let lowest = lanes
             .iter()
             .map(|(lane, _)| members.iter().map(|it| it.watermarks[*lane]).min()?);
@@ -55,7 +56,9 @@ impl Connected {
             claim,
             watermarks,
         );
-        let (mut found, mut recorded, mut snapshot) = (Vec::new(), None::<Vec<i32>>, None);
+        let mut found = Vec::new();
+        let mut recorded = None::<Vec<i32>>;
+        let mut snapshot = None;
         self.run_for_each(query, |row| {
             match row.maybe_id(0)? {
                 Some(_) => found.push((row.int(CELL)?, unwritten_row(row)?)),
@@ -90,7 +93,9 @@ impl Connected {
         &mut self,
         claim: &GroupClaim,
     ) -> Result<GroupRows, sqlx::Error> {
-        let (mut result, mut found, mut snapshot) = (GroupRows::default(), Vec::new(), None);
+        let mut result = GroupRows::default();
+        let mut found = Vec::new();
+        let mut snapshot = None;
         let mut recorded = [const { Vec::new() }; LANES];
         let cells = claim.lanes.iter().flat_map(|(lane, _)| {
             claim
@@ -148,7 +153,8 @@ impl GroupRows {
     fn add(&mut self, lane: usize, member: usize, mut row: OrderedRow, recorded: Option<Snapshot>) {
         match recorded {
             Some(snapshot) => {
-                (row.row.claimed_at, row.snapshot) = (snapshot.at, recorded);
+                row.row.claimed_at = snapshot.at;
+                row.snapshot = recorded;
                 self.rows.push((member, row));
             }
             None => self.is_whole[lane] = false,
@@ -162,8 +168,10 @@ impl GroupRows {
 }
 
 fn query(outbox: &Prepared, sql: &Arc<str>, claim: &GroupClaim, watermarks: Vec<DbTime>) -> Query {
-    let (members, lanes) = (&claim.members, &claim.lanes);
-    let (mut in_flight, mut offsets) = (Vec::<Uuid>::new(), vec![0]);
+    let members = &claim.members;
+    let lanes = &claim.lanes;
+    let mut in_flight = Vec::<Uuid>::new();
+    let mut offsets = vec![0];
     for &(lane, _) in lanes {
         for member in members {
             in_flight.extend_from_slice(&member.in_flight[lane]);

@@ -111,7 +111,8 @@ impl Connected {
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Option<Vec<OrderedRow>>, sqlx::Error> {
-        let (sql, scans) = (&self.outbox.postgres().in_order.unwritten, &claim.scans);
+        let sql = &self.outbox.postgres().in_order.unwritten;
+        let scans = &claim.scans;
         let query = of_queue(&self.outbox, sql, claim.queue)
             .bind(column(scans, |scan| stored(scan.number)))
             .bind(column(scans, |scan| i64::from(scan.limit)))
@@ -127,7 +128,8 @@ impl Connected {
             .bind(i64::from(claim.bytes))
             .bind(i64::from(claim.bytes / claim.limit));
         let mut found = Vec::with_capacity(claim.limit as usize);
-        let (mut recorded, mut snapshot) = (Vec::new(), None);
+        let mut recorded = Vec::new();
+        let mut snapshot = None;
         self.run_for_each(query, |row| {
             let lane = row.small(TOKEN + 1)?;
             if row.maybe_id(0)?.is_none() {
@@ -147,7 +149,8 @@ impl Connected {
             .filter(|(lane, _)| recorded.contains(lane));
         let mut rows: Vec<_> = claimed.map(|(_, row)| row).collect();
         for row in &mut rows {
-            (row.row.claimed_at, row.snapshot) = (snapshot.at, Some(snapshot));
+            row.row.claimed_at = snapshot.at;
+            row.snapshot = Some(snapshot);
         }
         rows.sort_by_cached_key(OrderedRow::position);
         Ok(Some(rows))
@@ -172,6 +175,7 @@ pub(super) fn unwritten_row(row: &PgRow) -> Result<OrderedRow, sqlx::Error> {
 
 /// Reads the snapshot of a claim, which has a transaction id only if it has recorded something.
 pub(super) fn snapshot_in(row: &PgRow) -> Result<Option<Snapshot>, sqlx::Error> {
-    let (at, oldest) = (row.time(6)?, row.try_get(9)?);
+    let at = row.time(6)?;
+    let oldest = row.try_get(9)?;
     Ok(row.maybe_big(16)?.map(|own| Snapshot { at, oldest, own }))
 }

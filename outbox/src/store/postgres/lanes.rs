@@ -174,7 +174,8 @@ impl Lanes for Connected {
         free_expired.execute(&mut *tx).await?;
         let unsorted =
             of_queue(&outbox, &statements.in_order.unsorted, queue).bind(i64::from(limit));
-        let (mut ids, mut lanes) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut lanes = Vec::new();
         for row in unsorted.fetch_all(&mut *tx).await? {
             ids.push(row.id(0)?);
             lanes.push(stored(LaneKey::of(row.maybe_text(1)?.as_deref()).lane()));

@@ -207,7 +207,8 @@ impl Store for Postgres {
     }
 
     fn plain_sql(&self) -> String {
-        let (settings, statements) = (self.outbox.settings(), publish::plain_sql(&self.outbox));
+        let settings = self.outbox.settings();
+        let statements = publish::plain_sql(&self.outbox);
         match settings.wake && !settings.captured {
             true => statements + &migrate::publish_function(&settings.table),
             false => statements,

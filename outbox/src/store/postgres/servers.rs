@@ -133,7 +133,8 @@ impl Servers {
     /// Finds the primary, for a new connection.
     pub(super) fn choose(self: &Arc<Self>) -> BoxFuture<'_, Result<Chosen, sqlx::Error>> {
         Box::pin(async move {
-            let (servers, server) = (Arc::clone(self), self.find().await?);
+            let servers = Arc::clone(self);
+            let server = self.find().await?;
             let options = Box::new(self.pools[server].current_options().await?);
             Ok(Chosen {
                 options,
@@ -176,7 +177,8 @@ impl Servers {
             asked.push(async move { (server, as_primary(server, pool).await) });
         }
         let mut said = vec!["no answer".to_owned(); self.pools.len()];
-        let (mut primaries, mut refusals) = (Vec::new(), Vec::new());
+        let mut primaries = Vec::new();
+        let mut refusals = Vec::new();
         let mut deadline = Instant::now() + PATIENCE;
         while let Ok(Some((server, answer))) = timeout_at(deadline, asked.next()).await {
             match answer {
@@ -307,7 +309,9 @@ pub(in crate::store) fn addresses(url: &str) -> Result<Vec<PgConnectOptions>, sq
     let start = url[start..end]
         .rfind('@')
         .map_or(start, |user| start + user + 1);
-    let (before, hosts, after) = (&url[..start], &url[start..end], &url[end..]);
+    let before = &url[..start];
+    let hosts = &url[start..end];
+    let after = &url[end..];
     // If an `@` follows, the supposed hosts are part of a password, which must not appear in an error.
     if hosts.contains(',') && (after.contains('@') || hosts.split(',').any(str::is_empty)) {
         return Err(sqlx::Error::Configuration(

@@ -130,7 +130,8 @@ impl<'a> Sorted<'a> {
                 statements.push(keep.bind(ids).bind(tokens).bind(shared));
             }
         }
-        let ((ids, tokens), changes) = (self.changed, self.changes);
+        let (ids, tokens) = self.changed;
+        let changes = self.changes;
         if !ids.is_empty() {
             let update = super::query(outbox, &sql.change)
                 .bind(ids)

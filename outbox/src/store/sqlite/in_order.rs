@@ -78,10 +78,8 @@ pub(super) async fn next(
         // Beyond the limit, the rows of one variant may be missing.
         first.truncate(scan.limit as usize);
         for next in first {
-            let (is_readable, position) = (
-                claim.versions.contains(&next.version),
-                Position(next.due_at, next.seq, next.id),
-            );
+            let is_readable = claim.versions.contains(&next.version);
+            let position = Position(next.due_at, next.seq, next.id);
             let is_ready = is_readable && next.awaits_retry == 0;
             if !is_ready || unsorted.is_some_and(|first| first < position) {
                 break;

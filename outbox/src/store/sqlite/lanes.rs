@@ -81,7 +81,8 @@ impl Lanes for Connected {
         // One transaction, so that no lease is renewed between the two statements.
         let mut tx = self.begin().await?;
         let live = super::query(&statements.live).bind(listed_lanes(lanes));
-        let (mut results, mut expired) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut expired = Vec::new();
         for (row, lane) in live.fetch_all(&mut *tx).await?.iter().zip(lanes) {
             let restored = Restored::read(row)?;
             expired.extend(matches!(restored, Restored::Rows(1..)).then_some(*lane));

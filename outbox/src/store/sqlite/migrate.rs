@@ -197,7 +197,8 @@ impl Steps<'_> {
             FROM (SELECT rowid AS number FROM "main"."outbox" WHERE rowid > ?1 ORDER BY rowid LIMIT ?2)"#;
         let table = &self.store.outbox.settings().table;
         let update = statements(self.store, DECODE).swap_remove(0);
-        let (mut after, mut end) = (0, None);
+        let mut after = 0;
+        let mut end = None;
         loop {
             let next = sqlx::query_as(AssertSqlSafe(table.render(NEXT, DEFAULT_SCHEMA)));
             let next = next

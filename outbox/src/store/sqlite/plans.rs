@@ -118,7 +118,8 @@ async fn no_statement_is_compiled_again_when_it_runs() {
 #[tokio::test]
 async fn no_plan_depends_on_statistics() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let ((file, pool), statements) = (migrated(&folder).await, statements());
+    let (file, pool) = migrated(&folder).await;
+    let statements = statements();
     let without = plans(&file, &statements).await;
     for (sql, steps) in &without {
         let scans = steps.iter().any(|step| step.ends_with("SCAN main.outbox"));

@@ -30,7 +30,8 @@ pub(super) fn schedules(plain: &Trace) -> Vec<Schedule> {
     let mut schedules = Vec::new();
     for distance in 0..steps.len() {
         for (early, late) in (0..).zip(distance..steps.len()) {
-            let (first, until) = (steps[early], steps[late]);
+            let first = steps[early];
+            let until = steps[late];
             let mut add = |repeats, also_held| {
                 schedules.push(Schedule {
                     first: first.clone(),

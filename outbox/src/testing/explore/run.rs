@@ -145,7 +145,8 @@ impl Runner<'_> {
                     step.queue.reported()
                 )));
             }
-            let (id, loses_lease) = (row.message.id, step.end != End::Delivered);
+            let id = row.message.id;
+            let loses_lease = step.end != End::Delivered;
             let was_handled = self.relay.deliver_one(row, receiver, loses_lease).await?;
             rows = self.read_rows(Some(Arc::new(step.label.clone()))).await?;
             let error = |row: &MessageRow| {
@@ -184,7 +185,8 @@ impl Runner<'_> {
     async fn read_rows(&mut self, cause: Option<Arc<Label>>) -> Result<Vec<StoredRow>, Error> {
         let admin = self.relay.store().admin();
         let rows = loop {
-            let (rows, mut changed) = (admin.stored_rows().await.context(READING)?, 0);
+            let rows = admin.stored_rows().await.context(READING)?;
+            let mut changed = 0;
             for row in rows
                 .iter()
                 .map(|row| &row.message)
@@ -259,7 +261,8 @@ impl Runner<'_> {
             if row.state == MessageState::Dead && row.route.blocked_key_column() == 0 {
                 continue;
             }
-            let (queue, receiver) = (&row.route.queue, self.relay.receiver(&row.route));
+            let queue = &row.route.queue;
+            let receiver = self.relay.receiver(&row.route);
             let (number, label) = self.labels[&row.id].clone();
             let ends: Vec<_> = self
                 .steps

@@ -32,7 +32,8 @@ impl<'h> Signed<'h> {
             "svix"
         };
         let text = |name| header(headers, &format!("{prefix}-{name}")).ok_or(UNSIGNED);
-        let (id, signatures) = (text("id")?, text("signature")?);
+        let id = text("id")?;
+        let signatures = text("signature")?;
         let seconds = text("timestamp")?.parse().map_err(|_| UNSIGNED)?;
         // Dots separate the signed parts. With a dot in the id, the same signature could be valid for another id and body.
         if !(1..=LONGEST_ID).contains(&id.len()) || id.contains('.') {

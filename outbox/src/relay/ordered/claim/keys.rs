@@ -91,7 +91,8 @@ impl LaneClaims<'_> {
 /// Divides the limit of each lane among its keys. The limits add up to at most `limits.rows`, so a key that returns no rows has none,
 /// unless the claim was cut.
 fn scans(keys: &[LaneKey], lanes: &[usize], limits: &LaneLimits) -> Vec<Scan> {
-    let (mut of_lanes, mut left) = ([0; LANES], limits.rows);
+    let mut of_lanes = [0; LANES];
+    let mut left = limits.rows;
     for (lane, limit) in lanes.iter().zip(&limits.per_lane) {
         of_lanes[*lane] = *limit;
     }

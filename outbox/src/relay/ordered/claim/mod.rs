@@ -237,7 +237,8 @@ impl<'r> LaneClaims<'r> {
         due.retain(|lane| {
             held.holds.is_open(topic, *lane) && self.topics[topic].claimed_by != ClaimedBy::Merge
         });
-        let (holding, sent) = (&mut self.topics[topic], Instant::now());
+        let holding = &mut self.topics[topic];
+        let sent = Instant::now();
         let batches = holding.backoffs.batches(
             &due,
             |lane| (lane, None),
@@ -245,9 +246,11 @@ impl<'r> LaneClaims<'r> {
             sent,
         );
         holding.lanes_go_first &= !batches.is_empty();
-        let (mut round, mut has_empty_lane) = (Step::Idle(None), false);
+        let mut round = Step::Idle(None);
+        let mut has_empty_lane = false;
         let is_first = self.pacing.claimed_in_step == 0;
-        let (mut next, mut last) = (Vec::new(), Vec::new());
+        let mut next = Vec::new();
+        let mut last = Vec::new();
         for lanes in &batches {
             // MySQL claims from one lane at a time, so with a distant database this loop can take longer than a hold lasts.
             held.renew().await?;
@@ -284,7 +287,8 @@ impl<'r> LaneClaims<'r> {
                     _ if limit == 0 => {
                         // The lane has due rows but no room. Its rows in flight may be settled before this round ends, and a drain
                         // must not take that for the end.
-                        (self.pacing.waits, self.pacing.is_held_back) = (true, true);
+                        self.pacing.waits = true;
+                        self.pacing.is_held_back = true;
                         next.push(*number);
                     }
                     // The lane may have more rows.

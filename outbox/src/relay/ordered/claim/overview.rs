@@ -15,7 +15,8 @@ impl LaneClaims<'_> {
         held: &mut HeldLanes<'_>,
         is_poll: bool,
     ) -> Result<(), Error> {
-        let (run, ordered) = (self.run, &self.run.setup.ordered);
+        let run = self.run;
+        let ordered = &self.run.setup.ordered;
         let topics: Vec<_> = (0..ordered.len())
             .filter(|&topic| match is_poll {
                 true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),

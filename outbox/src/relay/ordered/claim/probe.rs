@@ -31,7 +31,9 @@ impl LaneClaims<'_> {
         topic: usize,
     ) -> Result<Step, Error> {
         let ordered = &self.run.setup.ordered[topic];
-        let (lanes, cutoff, asked_at) = (self.held_lanes(held, topic), self.cutoff, Instant::now());
+        let lanes = self.held_lanes(held, topic);
+        let cutoff = self.cutoff;
+        let asked_at = Instant::now();
         let probe = with_session!(held.connection, "looking for due messages", |session| {
             session.probe_lanes(ordered.queue, &lanes, cutoff)
         })?;
@@ -47,7 +49,8 @@ impl LaneClaims<'_> {
         // A fan-out continues while the topic is paused.
         let fans_out = held.readers.of(topic) == Readers::Several;
         holding.is_paused = !fans_out && (probe.is_paused || probe.has_subscribers);
-        (holding.due, holding.probed_at) = (Vec::new(), Instant::now());
+        holding.due = Vec::new();
+        holding.probed_at = Instant::now();
         if holding.is_paused {
             return Ok(Step::Idle(None));
         }

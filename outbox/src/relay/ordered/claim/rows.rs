@@ -40,7 +40,8 @@ impl LaneClaims<'_> {
             .iter()
             .map(|scan| (scan.number, scan.blocked_key))
             .collect();
-        let (fans_out, sent) = (held.readers.of(topic) == Readers::Several, Instant::now());
+        let fans_out = held.readers.of(topic) == Readers::Several;
+        let sent = Instant::now();
         let claimed = match fans_out {
             true => self.fan_out(held, topic, scans, kind.is_key_queue()).await,
             false => self.claim_rows(held, topic, scans, granted, kind).await,
@@ -86,7 +87,8 @@ impl LaneClaims<'_> {
         let from_queue = kind.is_key_queue();
         let ordered = &self.run.setup.ordered[topic];
         let of_versions = &self.run.setup.served[ordered.served()];
-        let (served, newest) = (&of_versions[0], &of_versions[of_versions.len() - 1]);
+        let served = &of_versions[0];
+        let newest = &of_versions[of_versions.len() - 1];
         let claim = OrderedClaim {
             relay: self.run.id,
             held_by: held.holds.token(topic),
@@ -160,7 +162,8 @@ impl LaneClaims<'_> {
         scans: Vec<Scan>,
         from_queue: bool,
     ) -> Result<Claimed, Error> {
-        let (ordered, holding) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
+        let ordered = &self.run.setup.ordered[topic];
+        let holding = &mut self.topics[topic];
         let blocked = match from_queue {
             true => HashSet::new(),
             false => self.ordered.topics[topic].blocked(),

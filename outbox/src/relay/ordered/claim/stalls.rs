@@ -50,8 +50,10 @@ impl LaneClaims<'_> {
         held: &mut HeldLanes<'_>,
         topic: usize,
     ) -> Result<(), Error> {
-        let (run, holding) = (self.run, &mut self.topics[topic]);
-        let (ordered, states) = (&run.setup.ordered[topic], &self.ordered.topics[topic].lanes);
+        let run = self.run;
+        let holding = &mut self.topics[topic];
+        let ordered = &run.setup.ordered[topic];
+        let states = &self.ordered.topics[topic].lanes;
         let Stalls {
             empty: [recent, earlier],
             confirmed,

@@ -124,14 +124,16 @@ impl Topic {
     /// Records that the overview has replaced a probe.
     pub(in crate::relay::ordered) fn skip_probe(&mut self, poll: Duration) {
         self.rewind_after(poll);
-        (self.written, self.last_claim) = ([false; LANES], LastClaim::Unknown);
+        self.written = [false; LANES];
+        self.last_claim = LastClaim::Unknown;
     }
 
     /// Drops the watermarks at this interval, in case the server's clock was set back. Returns whether it did.
     pub(in crate::relay::ordered) fn rewind_after(&mut self, interval: Duration) -> bool {
         let is_due = self.full_scan_at.elapsed() >= interval;
         if is_due {
-            (self.full_scan_at, self.watermarks) = (Instant::now(), Default::default());
+            self.full_scan_at = Instant::now();
+            self.watermarks = Default::default();
         }
         is_due
     }

@@ -104,7 +104,8 @@ impl Question {
     }
 
     fn check_later(&mut self, earlier: Uuid, since: Instant, now: Instant) {
-        (self.waits_for, self.check_at) = (Some((earlier, since)), now + self.pause);
+        self.waits_for = Some((earlier, since));
+        self.check_at = now + self.pause;
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
     }
 }
@@ -189,10 +190,8 @@ impl Cleared {
                 return (0, Answer::Before(None));
             }
             let (rows, until) = ordered.topics[topic].waiting_behind(key, row, Self::MOST_COVERED);
-            let (text, _urgent) = (
-                row.key.clone().unwrap_or_default(),
-                in_flight.urge_settles(),
-            );
+            let text = row.key.clone().unwrap_or_default();
+            let _urgent = in_flight.urge_settles();
             (rows, ordered.gate.ask(topic, text, position, until).await)
         };
         let (rows, answer) = tokio::select! {
@@ -251,7 +250,8 @@ struct Checker<'r> {
 
 impl Checker<'_> {
     async fn serve(&mut self) {
-        let (gate, mut open) = (self.gate, Vec::<Question>::new());
+        let gate = self.gate;
+        let mut open = Vec::<Question>::new();
         loop {
             match open.iter().map(|question| question.check_at).min() {
                 Some(at) => drop(tokio::time::timeout_at(at, gate.has_questions.notified()).await),
@@ -362,7 +362,8 @@ impl Checker<'_> {
         if earlier.retry_in > LESS_PATIENCE {
             return Some(earlier.retry_in.min(LONGEST_BLOCK));
         }
-        let (id, now) = (earlier.id(), Instant::now());
+        let id = earlier.id();
+        let now = Instant::now();
         let is_stalled = !in_flight.contains(&id);
         question.stalled_on = is_stalled.then(|| earlier.queue.topic.clone());
         // A drain would end without a blocked key's messages, so it waits as long as its handlers are working.

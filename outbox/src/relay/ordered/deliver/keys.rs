@@ -132,7 +132,8 @@ impl TopicState {
     /// The in-flight rows of these lanes.
     pub(crate) fn rows_of(&self, in_flight: &InFlight, scans: &[Scan]) -> store::InFlightRows {
         let mut of_lanes = [const { Vec::new() }; LANES];
-        let (mut watermarks, mut from_watermarks) = ([None; LANES], Vec::new());
+        let mut watermarks = [None; LANES];
+        let mut from_watermarks = Vec::new();
         for scan in scans {
             watermarks[scan.number] = Some(scan.watermark.unwrap_or_default());
         }
@@ -270,7 +271,8 @@ impl TopicState {
         rows: Vec<(LaneKey, InOrder)>,
         from_queue: bool,
     ) -> Vec<(LaneKey, InOrder)> {
-        let (mut keys, mut first) = (self.keys(), Vec::with_capacity(rows.len()));
+        let mut keys = self.keys();
+        let mut first = Vec::with_capacity(rows.len());
         for (key, row) in rows {
             if self.lanes.stopped(key.lane()).is_some() {
                 row.release();

@@ -86,7 +86,8 @@ pub(in crate::relay) fn spawn_one(
 /// Delivers the waiting rows of one key until one fails or none are left.
 async fn deliver(all: Arc<OrderedDeliveries>, topic: usize, key: LaneKey, first: InOrder) {
     let run = &all.deliveries.run;
-    let (ordered, state) = (&run.setup.ordered[topic], &all.topics[topic]);
+    let ordered = &run.setup.ordered[topic];
+    let state = &all.topics[topic];
     let guard = KeyGuard { state, key };
     let mut first = Some(first);
     let is_grouped = run.setup.subscribed.is_grouped(ordered.queue.topic);

@@ -42,7 +42,8 @@ impl Leasing<'_> {
         let deliveries = &self.ordered.deliveries;
         let run = &deliveries.run;
         let state = &self.ordered.topics[topic];
-        let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
+        let key = LaneKey::of(found.row.key.as_deref());
+        let crashes = found.crashes();
         let route = run.setup.ordered[topic].route_of(found.version);
         let attempts = found.row.attempts.saturating_sub(1);
         let needs_isolation = run.setup.served[route].retry.reclaim(attempts, crashes)
@@ -67,7 +68,9 @@ impl Leasing<'_> {
             self.prefetch,
             Some(slot),
         );
-        (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
+        leased.crashes = crashes;
+        leased.seq = found.seq;
+        leased.is_sealed = found.sealed;
         (
             key,
             InOrder {

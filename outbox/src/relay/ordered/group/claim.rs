@@ -75,8 +75,8 @@ impl GroupClaims {
         lanes: BTreeSet<TopicLane>,
         full_round_at: Instant,
     ) -> Result<Step, Error> {
-        let (mut groups, mut announced) =
-            (BTreeSet::new(), vec![[false; LANES]; claims.topics.len()]);
+        let mut groups = BTreeSet::new();
+        let mut announced = vec![[false; LANES]; claims.topics.len()];
         for (topic, lane) in lanes {
             let holding = &mut claims.topics[topic];
             // The holders of the other lanes have received the same announcement.
@@ -110,7 +110,9 @@ impl GroupClaims {
         group: usize,
         announced: Option<&[[bool; LANES]]>,
     ) -> Result<Outcome, Error> {
-        let (mut outcome, mut merged, mut singles) = (Outcome::Nothing, [false; LANES], Vec::new());
+        let mut outcome = Outcome::Nothing;
+        let mut merged = [false; LANES];
+        let mut singles = Vec::new();
         let mergeable = self.mergeable(held, claims, group);
         for &topic in &self.groups[group].members {
             let lanes =
@@ -163,7 +165,8 @@ impl GroupClaims {
         if !self.may_skip_probe(held, claims, topic) {
             return Ok(Outcome::Unfinished);
         }
-        let (first_topic, claimed) = (claims.rotation.first_topic, claims.pacing.claimed_in_step);
+        let first_topic = claims.rotation.first_topic;
+        let claimed = claims.pacing.claimed_in_step;
         claims.topics[topic].due = (0..LANES).filter(|lane| lanes[*lane]).collect::<Vec<_>>();
         claims
             .claim_lanes(held, topic, ClaimKind::UnprobedLanes)
@@ -171,7 +174,8 @@ impl GroupClaims {
         let holding = &mut claims.topics[topic];
         if claims.pacing.claimed_in_step > claimed {
             // The topics that wait for room for their own claims keep their order, and go first.
-            (claims.rotation.first_topic, claims.rotation.groups_go_first) = (first_topic, false);
+            claims.rotation.first_topic = first_topic;
+            claims.rotation.groups_go_first = false;
             claims.rotation.first_group = holding.group + 1;
         }
         Ok(

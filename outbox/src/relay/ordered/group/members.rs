@@ -63,7 +63,8 @@ impl GroupClaims {
 
     /// Whether the topic's group may claim for it.
     fn is_ready(&self, held: &HeldLanes<'_>, claims: &LaneClaims<'_>, topic: usize) -> bool {
-        let (holding, served) = (&claims.topics[topic], claims.served(topic));
+        let holding = &claims.topics[topic];
+        let served = claims.served(topic);
         let store = &claims.run.setup.store;
         let is_alone = || self.groups[holding.group].members.len() == 1;
         (store.has_merged_claims() || (store.has_unprobed_claims() && is_alone()))
@@ -120,13 +121,16 @@ impl GroupClaims {
         group: usize,
     ) -> Vec<usize> {
         let has_one_handler = self.has_one_handler(claims, group);
-        let (run, group, now) = (claims.run, &self.groups[group], Instant::now());
+        let run = claims.run;
+        let group = &self.groups[group];
+        let now = Instant::now();
         if !group.subscriber.is_empty() || group.members.len() < 2 {
             return Vec::new();
         }
         let mut topics = group.members.clone();
         topics.retain(|&topic| {
-            let (holding, served) = (&claims.topics[topic], claims.served(topic));
+            let holding = &claims.topics[topic];
+            let served = claims.served(topic);
             self.is_ready(held, claims, topic)
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
                 && claims.admission.peers.step_back(run.setup.ordered[topic].first).claim_limit() == usize::MAX

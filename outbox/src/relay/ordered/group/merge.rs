@@ -85,10 +85,8 @@ impl GroupClaims {
         };
         // Read this before the lanes and their rows, so that any later failure voids the proofs.
         let since = claims.ordered.gate.places.now();
-        let (claim, sent) = (
-            self.describe(held, claims, group, topics, &lanes, &limits, &reserved),
-            Instant::now(),
-        );
+        let claim = self.describe(held, claims, group, topics, &lanes, &limits, &reserved);
+        let sent = Instant::now();
         let found = match with_session!(held.connection, "claiming messages", |session| session
             .claim_group(&claim))
         {
@@ -122,7 +120,8 @@ impl GroupClaims {
             });
         }
         claims.count_claim(rows);
-        (claims.rotation.first_group, claims.rotation.groups_go_first) = (group + 1, false);
+        claims.rotation.first_group = group + 1;
+        claims.rotation.groups_go_first = false;
         claims.pacing.claimed_in_step += rows;
         claims.cool_down_after(sent, claims.pacing.claimed_in_step == rows);
         if has_more {
@@ -152,12 +151,14 @@ impl GroupClaims {
         limits: &LaneLimits,
         reserved: &Reservation,
     ) -> GroupClaim {
-        let (run, mut members, mut positions) =
-            (claims.run, Vec::new(), vec![None; claims.topics.len()]);
+        let run = claims.run;
+        let mut members = Vec::new();
+        let mut positions = vec![None; claims.topics.len()];
         let highest_limit = *limits.per_lane.iter().max().unwrap_or(&0);
         for &topic in topics {
             claims.topics[topic].rewind_after(held.holds.poll);
-            let (holding, ordered) = (&claims.topics[topic], &run.setup.ordered[topic]);
+            let holding = &claims.topics[topic];
+            let ordered = &run.setup.ordered[topic];
             let versions = &run.setup.served[ordered.served()];
             positions[topic] = Some(members.len());
             members.push(GroupMember {
@@ -244,7 +245,8 @@ impl GroupClaims {
         claim: &GroupClaim,
         found: &GroupRows,
     ) -> bool {
-        let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
+        let mut counts = vec![[0; LANES]; topics.len()];
+        let mut last = [None; LANES];
         let mut totals = [0; LANES];
         for (n, it) in &found.rows {
             let lane = LaneKey::of(it.row.key.as_deref()).lane();

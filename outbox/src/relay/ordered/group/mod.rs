@@ -53,7 +53,8 @@ impl Group {
     /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
     pub(super) fn all(claims: &mut LaneClaims<'_>) -> Vec<Self> {
         let run = claims.run;
-        let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
+        let ordered = &run.setup.ordered;
+        let mut groups = Vec::<Self>::new();
         let mut topics: Vec<_> = (0..ordered.len()).collect();
         topics.sort_by_key(|topic| ordered[*topic].queue);
         for topic in topics {

@@ -121,7 +121,8 @@ impl Holds<'_> {
         loop {
             let mut wanted = Vec::new();
             for (topic, lanes) in &mut offered {
-                let (holding, leader) = (&self.topics[*topic], self.leader(*topic, facts));
+                let holding = &self.topics[*topic];
+                let leader = self.leader(*topic, facts);
                 let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
                 let mut missing = held..holding.quota.lanes;
                 lanes.sort_by_key(|lane| holding.quota.distance(*lane));
@@ -147,7 +148,9 @@ impl Holds<'_> {
         if lanes.is_empty() {
             return Ok(Vec::new());
         }
-        let (id, hold, ids) = (self.run.id, self.hold, self.ids(lanes));
+        let id = self.run.id;
+        let hold = self.hold;
+        let ids = self.ids(lanes);
         let taken = with_session!(connection, "acquiring lanes", |session| session
             .acquire_lanes(id, &ids, hold))?;
         for (topic, lane) in taken.iter().map(|n| lanes[*n]) {
@@ -193,7 +196,8 @@ impl Holds<'_> {
             };
             let quota = LaneQuota::of(earlier, others + 1, offset);
             if quota != holding.quota {
-                (holding.quota, holding.follows_from) = (quota, Instant::now());
+                holding.quota = quota;
+                holding.follows_from = Instant::now();
             }
         }
         Ok(())

@@ -119,7 +119,9 @@ impl<'r> Holds<'r> {
         connection: &mut Connection,
         lanes: &[TopicLane],
     ) -> Result<(), Error> {
-        let (id, mut lists, mut result) = (self.run.id, vec![lanes], Ok(()));
+        let id = self.run.id;
+        let mut lists = vec![lanes];
+        let mut result = Ok(());
         while let Some(lanes @ [(first, _), ..]) = lists.pop() {
             let ids = self.ids(lanes);
             match with_session!(connection, "releasing lanes", |session| session

@@ -113,7 +113,8 @@ impl Holds<'_> {
         if lanes.is_empty() {
             return Ok(None);
         }
-        let (id, hold) = (self.run.id, self.hold);
+        let id = self.run.id;
+        let hold = self.hold;
         let kept = with_session!(connection, "renewing lanes", |session| session
             .keep_lanes(id, lanes, hold));
         let kept: HashSet<_> = match kept {

@@ -40,7 +40,9 @@ impl Holds<'_> {
         topics: &[usize],
         changed: &mut Vec<TopicLane>,
     ) -> Result<Step, Error> {
-        let (mut step, mut due, now) = (Step::Idle(None), Vec::new(), Instant::now());
+        let mut step = Step::Idle(None);
+        let mut due = Vec::new();
+        let now = Instant::now();
         for &topic in topics {
             for (lane, state) in self.topics[topic].lanes.iter().enumerate() {
                 match *state {

@@ -62,7 +62,8 @@ impl Wake {
     /// Ends the extra polls for these messages.
     pub(crate) fn claimed<'a>(&self, rows: impl IntoIterator<Item = &'a Claimed>) {
         if let Some(awaited) = &self.awaited {
-            let (mut awaited, now) = (locked(awaited), Instant::now());
+            let mut awaited = locked(awaited);
+            let now = Instant::now();
             for row in rows {
                 awaited.claimed(row.message_id.unwrap_or(row.id), now);
             }

@@ -42,7 +42,8 @@ pub(super) fn merge(reasons: Vec<DeadReason>) -> Vec<DeadReason> {
 
 /// Replaces each id with the placeholder. Masking the result again does not change it.
 pub(super) fn mask_ids(error: &str) -> String {
-    let (mut masked, mut rest) = (String::new(), error);
+    let mut masked = String::new();
+    let mut rest = error;
     while let Some(start) = rest.find(char::is_alphanumeric) {
         masked.push_str(&rest[..start]);
         rest = &rest[start..];
