@@ -26,8 +26,8 @@ use super::{
         claim_size::{CLAIM_BATCH, HandlerLoad, RouteClaim},
         cooldown::{Cooldown, claim_cooldown},
         isolation::{Claimant, Request},
-        prefetch::{AdaptivePrefetch, TARGET_BUFFER},
         round_robin::{Found, Round},
+        speed::TARGET_BUFFER,
         watermarks::Watermarks,
     },
     state::{activity::Task, admission::Admission, context::RunContext, wake::Wake},
@@ -73,18 +73,6 @@ pub(super) async fn run(
         probed_at: Instant::now(),
         has_seen_all: false,
         max_rows: CLAIM_BATCH,
-        prefetch: match config.prefetch {
-            Some(_) => Vec::new(),
-            None => run
-                .setup
-                .served
-                .iter()
-                .map(|served| {
-                    let least = served.least_prefetch(config.prefetch());
-                    AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
-                })
-                .collect::<Vec<_>>(),
-        },
         cutoff: None,
         cooldown: run.setup.cooldown(claim_cooldown(run.setup.routes().len())),
         backlogs: Backlogs::default(),
@@ -118,8 +106,6 @@ struct Claimer<'a> {
     has_seen_all: bool,
     /// The row limit of the next claim. It drops below `CLAIM_BATCH` after a timeout.
     max_rows: usize,
-    /// The prefetch of each route. Empty if the builder set a fixed prefetch.
-    prefetch: Vec<AdaptivePrefetch>,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     cooldown: Cooldown,
@@ -224,14 +210,13 @@ impl Claimer<'_> {
 
     /// Gathers the inputs of [`claim_size`](crate::relay::scheduler::claim_size::claim_size) for a claim in one statement of its own.
     /// Due routes divide the free capacity among themselves, but a reclaim may use all of it.
-    fn inputs(&mut self, found: Found, handler: HandlerLoad, due_routes: usize) -> RouteClaim {
+    fn inputs(&self, found: Found, handler: HandlerLoad, due_routes: usize) -> RouteClaim {
         let capacity = self.admission.in_flight.capacity();
-        let limiter = &self.run.setup.served[found.route()].limiter;
-        let prefetch = match (found, self.prefetch.get_mut(found.route())) {
-            (Found::Due(_), Some(prefetch)) => {
-                let rows = prefetch.rows(limiter.done(), Instant::now());
-                limiter.follow(prefetch.pace());
-                limiter.prefetch_for(rows)
+        let served = &self.run.setup.served[found.route()];
+        let prefetch = match found {
+            Found::Due(_) if self.run.setup.config.prefetch.is_none() => {
+                let rows = handler.speed.prefetch(served.least_prefetch(capacity.size));
+                served.limiter.prefetch_for(rows)
             }
             _ => capacity.size,
         };

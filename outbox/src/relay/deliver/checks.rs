@@ -36,7 +36,7 @@ impl Leased {
         self.has_expired = verdict.is_some();
         if self.has_expired {
             // A backlog of expired messages is claimed like that of a fast handler.
-            self.served().limiter.demand.finished(1, Instant::now());
+            self.served().limiter.speed.finished(1, Instant::now());
         }
         verdict
     }

@@ -52,7 +52,7 @@ pub(crate) fn spawn(
         .promise(&served.limiter, rows.len().div_ceil(served.batch));
     let is_ahead = deliveries.run.mode == Mode::Serve
         && deliveries.run.setup.config.prefetch.is_none()
-        && served.limiter.demand.speed().rows > 0;
+        && served.limiter.speed.read().rows > 0;
     let rows = rows
         .into_iter()
         .zip(leases)

@@ -10,7 +10,7 @@
 //! [`claim_size`] decides for a topic without an order, and the test below it has examples. A claim from lanes shares the first two
 //! rules, and [`lane_claim_size`](super::lane_claim_size) has the rest.
 
-use super::{capacity::Capacity, slots::Speed};
+use super::{capacity::Capacity, speed::Speed};
 use crate::row::lane::LANES;
 
 /// The most rows in one claim. In benchmarks, larger claims were not faster.
@@ -185,7 +185,7 @@ mod tests {
     /// The handler has just finished this many rows in 200 ms.
     fn fast(claim: &mut RouteClaim, rows: usize) {
         claim.handler.speed.rows = rows;
-        claim.prefetch = rows.max(256);
+        claim.prefetch = claim.handler.speed.prefetch(256);
     }
 
     type Example = (&'static str, fn(&mut RouteClaim), usize);

@@ -6,7 +6,7 @@
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -16,7 +16,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::slots::{Demand, Slots};
+use super::{
+    slots::{Demand, Slots},
+    speed::SpeedMeter,
+};
 use crate::{handler::Rate, relay::status::counts::Counted};
 
 /// The shortest wait for the rate limit before the next claim. At high rates rows are then claimed in groups, so that each claim is
@@ -35,19 +38,19 @@ pub(crate) struct Limiter {
     /// For a sink, the maximum number of rows in flight that leaves room for other topics, since all of its calls may hang at once.
     /// The value follows the relay's current prefetch.
     sink_rows: Option<AtomicUsize>,
-    /// For a sink, how many rows it finishes in a short time. It may hold that many even if `most_held` is lower. Otherwise a fast sink
-    /// that takes one message per call would spend its time waiting for small claims.
-    pace: AtomicUsize,
+    /// Whether the handler may hold as many rows as its speed, even if `most_held` is lower. Otherwise a fast sink that takes one message
+    /// per call would spend its time waiting for small claims.
+    follows_speed: bool,
     slots: Arc<Semaphore>,
     tokens: Option<Arc<Mutex<Tokens>>>,
-    /// The number of the handler's rows in flight. `done` counts its finished rows.
+    /// The number of the handler's rows in flight.
     held: AtomicUsize,
-    done: AtomicU64,
     /// The number of in-flight rows that have not started.
     waiting: AtomicUsize,
     /// The number of calls that wait in [`start`](Self::start).
     queued: AtomicUsize,
     pub(crate) demand: Demand,
+    pub(crate) speed: SpeedMeter,
 }
 
 /// The number of rows in flight per concurrent call, so that the next row is ready when a call ends.
@@ -92,6 +95,14 @@ impl Limiter {
         Self::with(Some(most), most_held, Some(sink_rows), rate)
     }
 
+    /// Lets a fast sink hold more rows than its calls need.
+    pub(crate) fn following_speed(self, follows_speed: bool) -> Self {
+        Self {
+            follows_speed,
+            ..self
+        }
+    }
+
     fn with(
         most: Option<usize>,
         most_held: usize,
@@ -103,14 +114,14 @@ impl Limiter {
             most_held,
             least_claimed: 1,
             sink_rows,
-            pace: AtomicUsize::new(0),
+            follows_speed: false,
             slots: Semaphore::new(most.unwrap_or(0).min(Semaphore::MAX_PERMITS)).into(),
             tokens: rate.map(|rate| Mutex::new(Tokens::new(rate, Instant::now())).into()),
             held: AtomicUsize::new(0),
-            done: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
             demand: Demand::default(),
+            speed: SpeedMeter::default(),
         }
     }
 
@@ -123,6 +134,7 @@ impl Limiter {
             .map(|sink_rows| sink_rows.load(Ordering::Relaxed).into());
         Self {
             least_claimed: self.least_claimed,
+            follows_speed: self.follows_speed,
             slots: Arc::clone(&self.slots),
             tokens: self.tokens.clone(),
             ..Self::with(self.most, self.most_held, sink_rows, None)
@@ -146,22 +158,20 @@ impl Limiter {
         }
     }
 
-    /// Records how many rows the handler finishes in a short time.
-    pub(crate) fn follow(&self, pace: usize) {
-        if self.sink_rows.is_some() {
-            self.pace.store(pace, Ordering::Relaxed);
-        }
-    }
-
     /// How many rows a claim may take now.
     pub(crate) fn claim_limit(&self) -> usize {
         let sink_rows = self
             .sink_rows
             .as_ref()
             .map(|sink_rows| sink_rows.load(Ordering::Relaxed));
+        let by_speed = if self.follows_speed {
+            self.speed.read().rows
+        } else {
+            0
+        };
         let by_concurrency = self
             .most_held
-            .max(self.pace.load(Ordering::Relaxed))
+            .max(by_speed)
             .min(sink_rows.unwrap_or(usize::MAX))
             .saturating_sub(self.held.load(Ordering::Relaxed));
         if by_concurrency < self.least_claimed {
@@ -218,11 +228,6 @@ impl Limiter {
     pub(super) fn free_slots(&self) -> usize {
         self.most
             .map_or(usize::MAX, |_| self.slots.available_permits())
-    }
-
-    /// The number of finished rows.
-    pub(crate) fn done(&self) -> u64 {
-        self.done.load(Ordering::Relaxed)
     }
 
     /// Counts a row as in flight until the returned guard is dropped. `prefetch` is the number of such rows that would fill the relay.
@@ -285,7 +290,7 @@ impl Limiter {
         Permits {
             permits,
             slots,
-            demand: &self.demand,
+            speed: &self.speed,
             messages,
             began: Instant::now(),
         }
@@ -296,14 +301,14 @@ impl Limiter {
 pub(crate) struct Permits<'a> {
     permits: [Option<SemaphorePermit<'a>>; 2],
     slots: &'a Slots,
-    demand: &'a Demand,
+    speed: &'a SpeedMeter,
     messages: u32,
     pub(crate) began: Instant,
 }
 
 impl Drop for Permits<'_> {
     fn drop(&mut self) {
-        self.demand.finished(self.messages, self.began);
+        self.speed.finished(self.messages, self.began);
         // The task that wakes must find the slot free.
         self.permits = [None, None];
         self.slots.call_ended();
@@ -317,7 +322,6 @@ pub(crate) struct HandlerSlot(Arc<Limiter>);
 impl Drop for HandlerSlot {
     fn drop(&mut self) {
         self.0.held.fetch_sub(1, Ordering::Relaxed);
-        self.0.done.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -388,11 +392,11 @@ mod tests {
         assert_eq!(most_held(3, 256), 300, "three batches may run");
     }
 
-    #[test]
-    fn a_fast_sink_holds_more_rows_than_its_calls_need_up_to_its_part() {
-        let sink = Limiter::of_sink(None, None, [64, 4_000], 1);
-        let limits = [0, 500, 9_000].map(|pace| {
-            sink.follow(pace);
+    #[tokio::test(start_paused = true)]
+    async fn a_fast_sink_holds_more_rows_than_its_calls_need_up_to_its_part() {
+        let sink = Limiter::of_sink(None, None, [64, 4_000], 1).following_speed(true);
+        let limits = [0, 500, 9_000].map(|rows| {
+            sink.speed.finished(rows, Instant::now());
             sink.claim_limit()
         });
         assert_eq!(limits, [32, 500, 1_000]);

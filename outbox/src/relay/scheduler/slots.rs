@@ -1,23 +1,10 @@
-//! The relay's slots for calls, and the speed at which each handler frees them.
+//! The relay's slots for calls.
 
-use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-use tokio::{
-    sync::{Notify, Semaphore, futures::Notified},
-    time::Instant,
-};
+use tokio::sync::{Notify, Semaphore, futures::Notified};
 
-use super::{limits::Limiter, prefetch::TARGET_BUFFER};
-use crate::relay::support::locked;
-
-/// Calls of this length gain nothing from rows that are claimed ahead. Quick calls are also forgotten after this time.
-const SLOW: Duration = Duration::from_secs(1);
+use super::limits::Limiter;
 
 /// The slots that all outboxes of a relay share.
 #[derive(Debug)]
@@ -31,28 +18,11 @@ pub(crate) struct Slots {
     has_ended: Notify,
 }
 
-/// What one handler needs beyond the free slots.
+/// One handler's wait for a slot.
 #[derive(Debug, Default)]
 pub(crate) struct Demand {
-    recent: Mutex<Recent>,
     /// If a claim had to wait, the value of `Slots::ended` from which the handler is owed a call. Otherwise 0.
     owed_from: AtomicU64,
-}
-
-/// How many rows a handler has recently finished within [`TARGET_BUFFER`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Speed {
-    pub(crate) rows: usize,
-    /// False if no quick call has ended for a moment. The handler may be hanging, or may only have run out of rows.
-    pub(crate) is_current: bool,
-}
-
-/// The rows that were finished quickly, in periods of [`TARGET_BUFFER`].
-#[derive(Debug, Default)]
-struct Recent {
-    began: Option<Instant>,
-    current: f32,
-    previous: f32,
 }
 
 impl Slots {
@@ -119,37 +89,6 @@ impl Slots {
 }
 
 impl Demand {
-    /// Records that rows have been finished by a call that began at this time.
-    pub(crate) fn finished(&self, rows: u32, began: Instant) {
-        let now = Instant::now();
-        // Slow calls that began together also end together, which must not look like a high rate.
-        let weight = match now - began {
-            took if took <= TARGET_BUFFER => 1.0,
-            took if took < SLOW => TARGET_BUFFER.div_duration_f32(took),
-            _ => return,
-        };
-        let mut recent = locked(&self.recent);
-        let age = recent.began.map_or(SLOW, |began| now - began);
-        if age >= TARGET_BUFFER {
-            *recent = Recent {
-                began: Some(now),
-                current: 0.0,
-                previous: if age < SLOW { recent.current } else { 0.0 },
-            };
-        }
-        recent.current += rows as f32 * weight;
-    }
-
-    pub(crate) fn speed(&self) -> Speed {
-        let recent = locked(&self.recent);
-        let age = recent.began.map_or(SLOW, |began| began.elapsed());
-        let rows = recent.current.max(recent.previous) as usize;
-        Speed {
-            rows: if age < SLOW { rows } else { 0 },
-            is_current: age < 2 * TARGET_BUFFER,
-        }
-    }
-
     /// Records that the handler has had its claim, or needs none any more.
     pub(crate) fn end_wait(&self) {
         self.owed_from.store(0, Relaxed);

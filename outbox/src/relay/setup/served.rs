@@ -213,7 +213,8 @@ impl Served {
                     (exit.batch)(state.of(module), exit.slot).clamp(1, most.unwrap_or(usize::MAX));
                 let of_relay = [config.concurrency, prefetch];
                 let limiter = Limiter::of_sink(policy.concurrency, policy.rate, of_relay, batch);
-                (limiter, batch)
+                let is_adaptive = config.prefetch.is_none() && !retry.is_ordered;
+                (limiter.following_speed(is_adaptive), batch)
             }
             _ => {
                 let batch = most.unwrap_or(1);

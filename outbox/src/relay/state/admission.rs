@@ -88,7 +88,7 @@ impl Admission {
             limit,
             batch: served.batch,
             waiting,
-            speed: limiter.demand.speed(),
+            speed: limiter.speed.read(),
             idle_slots: self.slots.idle_for(limiter),
             free_slots,
             is_owed_a_call: competing == 0 && self.slots.owes_a_call(limiter),
