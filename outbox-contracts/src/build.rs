@@ -1,4 +1,6 @@
 //! A whole service file: the messages of a build, and the routes that no Rust router shows.
+//!
+//! A ready-made relay is stored as its patterns. Each check expands them against the topics of the services that share its table.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,12 @@
 //! The schema of one version of a message, and the comparison of two schemas.
+//!
+//! A message's contract has three sources. schemars gives the JSON Schema. The macros `message` and `payload` declare each type's fields and
+//! custom code. `probe/` adds what neither sees, by decoding generated payloads with the real type, while `trace/` watches which code reads
+//! the types without a declaration. `types/` combines these into the *inventory* of code, on which `check/code.rs` decides. Probing runs the
+//! user's code, so a relay never does it. It registers the text of a file that a test has written.
+//!
+//! A schema file without `x-outbox-contract` has the *short form* of the first releases. If either of two schemas has that form, both are
+//! compared in it, so old files keep passing. For the same reason, the library can still write the form without an inventory.
 
 pub mod advice;
 mod bounds;

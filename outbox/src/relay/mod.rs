@@ -2,7 +2,7 @@
 //!
 //! Start with [`Relay::builder`]. [Run relays](crate::docs::running_relays) explains how to deploy one.
 
-// The folders form three layers, and imports only point down. ARCHITECTURE.md describes them.
+// The folders form layers, and imports only point down. ARCHITECTURE.md describes them.
 
 mod builder;
 mod handle;

@@ -1,4 +1,9 @@
 //! Reclaiming rows whose lease expired: one algorithm on every database.
+//!
+//! The column `unsettled` counts the claims in a row that were not settled. It is normally 1 between a claim and its settle, and 0
+//! afterwards. Relays find the rows with `unsettled > 0` and an expired lease through an index of their own. `Retry::reclaim` decides whether
+//! such a row runs normally, runs alone in case it has crashed the process (an isolated run), or becomes a dead letter. A release restores
+//! `attempts` and `unsettled` to their values before the claim.
 
 use async_trait::async_trait;
 use uuid::Uuid;

@@ -92,3 +92,56 @@ fn no_folder_imports_one_that_imports_it() {
     }
     assert!(imports.is_empty(), "these import each other: {imports:#?}");
 }
+
+/// The names of the relay's parts that a file imports. `depth` is the number of modules between `relay` and the file's own, including that.
+fn relay_imports(code: &str, depth: usize) -> Vec<String> {
+    let code = code
+        .split("#[cfg(test)]\nmod tests")
+        .next()
+        .unwrap_or_default();
+    let lines = code
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"));
+    let code = lines.collect::<Vec<_>>().join("\n");
+    let mut names = Vec::new();
+    for prefix in ["relay::".to_owned(), "super::".repeat(depth)] {
+        for import in code.split(&prefix).skip(1) {
+            let listed = import.strip_prefix('{').map_or(vec![import], items);
+            names.extend(
+                listed
+                    .into_iter()
+                    .filter_map(|item| words(item).next())
+                    .map(str::to_owned),
+            );
+        }
+    }
+    names
+}
+
+#[test]
+fn the_relay_imports_only_folders_that_the_architecture_lists_earlier() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let page = fs::read_to_string(root.join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
+    let (_, map) = page
+        .split_once("Decisions and shared state")
+        .expect("the relay's map");
+    let lines = map.lines().take_while(|line| *line != "```");
+    let layers: Vec<_> = lines
+        .filter_map(|line| Some(line.split_once("/ ")?.0))
+        .collect();
+    assert!(layers.contains(&"claim"), "{layers:?}");
+    let mut upwards = Vec::new();
+    for (level, layer) in layers.iter().enumerate() {
+        let relay = root.join("outbox/src/relay");
+        for path in files(&relay.join(layer)) {
+            let within = path.strip_prefix(&relay).expect("below it");
+            let depth = within.iter().count() - usize::from(within.ends_with("mod.rs"));
+            let imports = relay_imports(&fs::read_to_string(&path).expect("text"), depth);
+            let higher = imports
+                .into_iter()
+                .filter(|name| layers[level + 1..].contains(&name.as_str()));
+            upwards.extend(higher.map(|name| format!("{} imports {name}", within.display())));
+        }
+    }
+    assert!(upwards.is_empty(), "{upwards:#?}");
+}

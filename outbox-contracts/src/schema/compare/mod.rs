@@ -3,6 +3,9 @@
 //! The comparison tries to prove each rule of the reader from the rules of the writer. Where that fails, it builds a value that
 //! violates the rule, and validates the value against both schemas. So "safe" rests on a proof, "breaks" rests on a payload, and
 //! everything else is unknown.
+//!
+//! Both schemas are first split into *branches* of one type, and patterns become automata. The comparisons of one check share their results
+//! and a budget.
 
 mod arrays;
 mod automaton;

@@ -1,4 +1,8 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
+//!
+//! Renewals and heartbeats have a connection of their own. All other tasks share one, and spares are opened while they wait for it too long.
+//! A shared session waits only briefly for a lock, and `with_session!` then repeats the operation up to the task's own limit. **Every
+//! operation must therefore be safe to repeat after a lock error.** On SQLite, each task keeps a connection of its own.
 
 mod operation;
 pub(super) mod server;

@@ -1,6 +1,9 @@
 //! Fan-out: creates a copy of each message for every subscriber of its topic.
 //!
 //! Any relay that serves one subscriber fans out for all of them, so that no service depends on another service's relay running.
+//!
+//! Each named subscriber gets a new row, whose id is derived from the message's id and the name. A repeated fan-out therefore creates no
+//! second copy. The published row itself goes to the unnamed handler, or is deleted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

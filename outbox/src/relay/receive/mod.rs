@@ -1,6 +1,14 @@
 //! Receives from sources. Each source has one task, which reads a batch, stores it, and then acknowledges it.
 //!
 //! This file opens and closes readers, and holds the lease of an exclusive source. `read` is the loop of an open reader.
+//!
+//! Every transaction that stores records first locks the source's row in `outbox_sources`. The row has the fencing token of an exclusive
+//! reader, and the lock makes other readers wait. A reader starts at or before the first record that is not stored, and never skips one.
+//! Dropping duplicates is therefore enough to keep the order, even if two readers overlap. A reader's gaps are written to that row before
+//! the next acknowledgement.
+//!
+//! No index has the column `source`, so publishers do not pay for receiving. A reader counts its backlog through the indexes of its topics,
+//! and assumes that nothing is delivered between two counts.
 
 mod caught_up;
 mod overlap;

@@ -1,4 +1,10 @@
 //! Stores the records of a source in their order, after any unrouted records that this build can route.
+//!
+//! A record that cannot become a message is stored whole, as a payload that `decode.rs` refuses. If its topic is received, the ordinary
+//! delivery turns it into a dead letter. Otherwise it waits under the topic `outbox.unrouted`. The source's row counts such records. A relay
+//! that finds the count changed examines them before it stores anything newer, unless they were stored under its own settings.
+//!
+//! A redrive of a stored record only marks its dead letter. The source's task then converts it in place (`reconvert.rs`).
 
 use std::collections::{BTreeMap, HashSet};
 

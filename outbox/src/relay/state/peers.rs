@@ -1,6 +1,9 @@
 //! What a relay knows about the other relays, and what it reports to them. Both go through the register.
 //!
 //! Shifts, the quotas of lanes and stepping back all depend on this view. It can be several seconds old, and no guarantee relies on it.
+//!
+//! Each heartbeat reports, for each route, whether the relay takes part and how its deliveries have ended. Each relay decides by itself
+//! from these reports. A relay of 0.1.1 takes no shifts, and its successes are estimated.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,10 @@
 //! Every claim needs a permit, so that a suspect can get an isolated run. [`Isolation`] makes the decisions.
+//!
+//! A permit is exclusive if no row is in flight and no other claim is running. Only such a claim may start an isolated run, and only in
+//! one outbox at a time.
+//!
+//! A claim from a lane cannot tell in advance that a row is a suspect. That row moves to its key's queue, and is claimed again from there
+//! with `unsettled = 2`. Restoring a lane counts a third crash only for a row with that mark.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

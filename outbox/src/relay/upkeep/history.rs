@@ -2,6 +2,8 @@
 //! backlog.
 //!
 //! Delivery never depends on the history. A failure loses one report, and does not degrade the relay's health.
+//!
+//! A failed report is not repeated, because that could count it twice.
 
 use std::sync::{
     Arc,

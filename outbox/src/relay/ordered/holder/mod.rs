@@ -1,4 +1,10 @@
 //! The task that holds the lanes of ordered topics and claims from them. This file has its steps and its waits.
+//!
+//! One *overview* covers the lanes of all topics, and all topics maintain their lanes together. A topic gets statements of its own only if
+//! it has due rows, or if a shared statement fails.
+//!
+//! A failure affects as little as possible. After a failed claim, its lanes or keys are tried one by one, and the one that fails again is
+//! backed off. A lost lease restarts one lane. A lost connection restarts all lanes, each as soon as it has nothing in flight.
 
 mod maintain;
 mod round;
