@@ -26,7 +26,6 @@ const APART_FOR: Duration = Duration::from_secs(10);
 impl Claimer<'_> {
     /// Claims from the next routes of the round, if several of them are quiet. Returns false if the next route needs its own claim.
     pub(super) async fn claim_together(&mut self) -> Result<bool, Error> {
-        let run = self.run;
         let routes = self.quiet_routes();
         if routes.len() < 2 {
             return Ok(false);
