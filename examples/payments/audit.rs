@@ -34,7 +34,8 @@ pub(crate) async fn check(
         cents("ledger WHERE cents > 0").await?,
     )?;
 
-    let (mut settled, mut refused) = (BTreeSet::new(), BTreeSet::new());
+    let mut settled = BTreeSet::new();
+    let mut refused = BTreeSet::new();
     for outcome in outcomes {
         match outcome {
             Outcome::Settled(id) => settled.insert(*id),

@@ -63,7 +63,8 @@ impl Publish<'_> {
             ..
         } = self;
         let span = emitted(ident.span());
-        let (krate, private) = (krate.at(span), krate.private(span));
+        let private = krate.private(span);
+        let krate = krate.at(span);
         let (impl_generics, type_generics, _) = generics.split_for_impl();
         let [tx, messages] = ["tx", "messages"].map(ours);
         // Short parameter names read better in the documentation. They could collide with a generic type's own parameters,

@@ -24,7 +24,8 @@ async fn main() -> anyhow::Result<()> {
     let folder = temporary.path();
     let orders_port = TcpListener::bind("127.0.0.1:0").await?;
     let billing_port = TcpListener::bind("127.0.0.1:0").await?;
-    let (orders_address, billing_address) = (orders_port.local_addr()?, billing_port.local_addr()?);
+    let orders_address = orders_port.local_addr()?;
+    let billing_address = billing_port.local_addr()?;
     let orders = orders::SERVICE
         .start(folder, orders_port, &billing::SERVICE, billing_address)
         .await?;

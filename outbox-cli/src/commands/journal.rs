@@ -50,7 +50,7 @@ async fn export(database: &Database, args: &args::Journal) -> Result<(), Failure
         for entry in &entries {
             let json = safe_json(&as_json(entry).to_string());
             write!(io::stdout(), "{separator}{json}")?;
-            left = left - 1;
+            left -= 1;
             separator = ",";
         }
         entries = next(left).before(last).list().await?;

@@ -88,7 +88,8 @@ fn impls(
     let bounds = rest.iter().map(|argument| {
         let ty = &argument.ty;
         let span = over(&argument.ty);
-        let (krate, private) = (krate.at(span), krate.private(span));
+        let private = krate.private(span);
+        let krate = krate.at(span);
         match is_batch {
             true => quote_spanned!(span=> #ty: #private::FromState<#state>),
             false => quote_spanned!(span=> #ty: #krate::FromDelivery<#state>),

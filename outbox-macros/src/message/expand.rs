@@ -29,7 +29,8 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
         ..
     } = message;
     let span = over(ident);
-    let (krate, private) = (krate.at(span), krate.private(span));
+    let private = krate.private(span);
+    let krate = krate.at(span);
     let this = ours("outbox_this");
     let topic = topic(message);
     let path = unraw(ident);

@@ -170,7 +170,9 @@ impl Hooks {
         innermost: Running,
     ) -> Running {
         self.0.iter().rfold(innermost, |running, hook| {
-            let (hook, deliveries, count) = (Arc::clone(hook), deliveries.iter().map(Delivery::without_settling).collect(), deliveries.len());
+            let hook = Arc::clone(hook);
+            let count = deliveries.len();
+            let deliveries = deliveries.iter().map(Delivery::without_settling).collect();
             Box::pin(async move {
                 let (outcomes, mut of_handler) = oneshot::channel();
                 let Outcome(of_hook) = hook(Call { handler, deliveries, running, outcomes }).await;

@@ -100,7 +100,8 @@ impl<S: AsRef<str>> Queue<S> {
 
     /// Whether the topic and the subscriber's name follow the grammar of topics, and are short enough together.
     pub(crate) fn is_valid(&self) -> bool {
-        let (topic, is_word) = (self.topic.as_ref(), |word| topic::check(word).is_ok());
+        let topic = self.topic.as_ref();
+        let is_word = |word| topic::check(word).is_ok();
         let is_name = |name: &str| name.is_empty() || topic::check(name).is_ok();
         is_word(topic)
             && self

@@ -30,7 +30,8 @@ pub struct Tick {
 
 impl Tick {
     pub(super) fn of(time: &ZonedDateTime) -> Self {
-        let (time, offset) = (time.timestamp(), time.offset());
+        let offset = time.offset();
+        let time = time.timestamp();
         Self {
             time,
             text: time.display_with_offset(offset).to_string(),

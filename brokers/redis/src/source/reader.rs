@@ -176,7 +176,7 @@ impl Reader for RedisReader {
                 self.gaps.push(Gap::new(text, Some(page.lost)));
             }
             *after = page.to;
-            bytes = bytes + page.bytes;
+            bytes += page.bytes;
             records.extend(page.entries.into_iter().map(|(id, fields)| {
                 let record = record(
                     fields,

@@ -110,7 +110,8 @@ impl Access {
         );
 
         // AWS's command line reads the bundle, but the SDK for Rust does not.
-        let (mut tls, mut ca_setting) = (self.tls.unwrap_or_default(), "`tls.ca_file`");
+        let mut tls = self.tls.unwrap_or_default();
+        let mut ca_setting = "`tls.ca_file`";
         if tls.ca_file.is_none() {
             tls.ca_file = variable("AWS_CA_BUNDLE")
                 .or_else(|| of_profile("ca_bundle"))

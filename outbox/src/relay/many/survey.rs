@@ -271,7 +271,7 @@ impl<'m> Survey<'m> {
             let next = self.members.values().nth(self.visits % self.members.len());
             next.inspect(|member| member.wake(Reason::Purge));
             self.visited_at = Instant::now();
-            self.visits = self.visits + 1;
+            self.visits += 1;
         }
     }
 }

@@ -40,7 +40,7 @@ impl Evidence {
         };
         if self.comparisons == MOST_COMPARISONS {
             self.comparisons = MOST_COMPARISONS / 2;
-            self.others_failed = self.others_failed / 2.0;
+            self.others_failed /= 2.0;
         }
         self.comparisons += 1;
         self.others_failed += rate;

@@ -58,7 +58,7 @@ impl LanePrefetch {
             self.progress = (done, now);
         } else if now - self.progress.1 >= Self::STALL {
             self.progress.1 = now;
-            self.stalled = self.stalled + spare;
+            self.stalled += spare;
         }
         self.stalled = self.stalled.min(in_flight);
         let rows = self.rows(in_flight, done, now);

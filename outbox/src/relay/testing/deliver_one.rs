@@ -48,7 +48,9 @@ impl Relay {
 
     /// Returns the receiver of a route, if this relay serves it.
     pub(crate) fn receiver(&self, route: &Route<String>) -> Option<Receiver> {
-        let (setup, route, version) = (&self.setup, route.borrowed(), route.variant.number());
+        let setup = &self.setup;
+        let version = route.variant.number();
+        let route = route.borrowed();
         let ordered = setup.ordered.iter().position(|lanes| {
             lanes.queue == route.queue
                 && lanes.versions.contains(&version)

@@ -70,7 +70,7 @@ pub const fn flatten<const N: usize>(mut parts: &[Part]) -> [HandlerInfo; N] {
             };
             n += 1;
         }
-        filled = filled + n;
+        filled += n;
         parts = others;
     }
     all

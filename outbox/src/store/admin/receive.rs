@@ -165,7 +165,8 @@ async fn store(tx: &mut Executor<'_>, batch: &ReceivedBatch<'_>) -> Result<Store
     let novelties = tx
         .remember_ids(batch.source, &batch.rows, batch.seal)
         .await?;
-    let (mut new, mut conflicts) = (Vec::new(), Vec::new());
+    let mut new = Vec::new();
+    let mut conflicts = Vec::new();
     for (&row, &novelty) in batch.rows.iter().zip(&novelties) {
         new.extend((novelty != Novelty::Repeat).then_some(row));
         conflicts.extend((novelty == Novelty::Conflict).then_some(row.id));

@@ -204,8 +204,8 @@ impl PayloadScan<'_> {
         {
             self.sizes.pop_front();
             last = id;
-            bytes = bytes + size;
-            rows = rows + 1;
+            bytes += size;
+            rows += 1;
         }
         Some((last, rows))
     }

@@ -347,7 +347,8 @@ impl Table {
                 }
                 Verdict::Dead { text } => row.fail(text.stored(), true),
                 Verdict::Postpone { delay, .. } => {
-                    (row.attempts, row.due_at) = (row.attempts - 1, now.plus(delay))
+                    row.attempts -= 1;
+                    row.due_at = now.plus(delay);
                 }
                 Verdict::PostponedByHandler {
                     key,

@@ -73,8 +73,10 @@ pub(super) async fn survey_queues<'q>(
     }
     let mut probe = LaneProbe::default();
     if let Some(row) = rows.first() {
-        (probe.now, probe.unavailable_until) = (row.time(0)?, row.maybe_time(3)?);
-        (probe.is_paused, probe.has_subscribers) = (row.flag(4)?, row.flag(5)?);
+        probe.now = row.time(0)?;
+        probe.unavailable_until = row.maybe_time(3)?;
+        probe.is_paused = row.flag(4)?;
+        probe.has_subscribers = row.flag(5)?;
     }
     Ok((probe, routes))
 }

@@ -85,7 +85,8 @@ impl GroupClaims {
         };
         // Read this before the lanes and their rows, so that any later failure voids the proofs.
         let since = claims.ordered.gate.places.now();
-        let claim = self.describe(held, claims, group, topics, &lanes, &limits, &reserved);
+        let members = Self::describe_members(held, claims, topics, &limits);
+        let claim = self.describe(claims, group, members, &lanes, &limits, &reserved);
         let sent = Instant::now();
         let found = match with_session!(held.connection, "claiming messages", |session| session
             .claim_group(&claim))
@@ -141,25 +142,20 @@ impl GroupClaims {
         })
     }
 
-    fn describe(
-        &mut self,
+    fn describe_members(
         held: &HeldLanes<'_>,
         claims: &mut LaneClaims<'_>,
-        group: usize,
         topics: &[usize],
-        lanes: &[usize],
         limits: &LaneLimits,
-        reserved: &Reservation,
-    ) -> GroupClaim {
-        let run = claims.run;
+    ) -> Vec<GroupMember> {
         let mut members = Vec::new();
         let mut positions = vec![None; claims.topics.len()];
         let highest_limit = *limits.per_lane.iter().max().unwrap_or(&0);
         for &topic in topics {
             claims.topics[topic].rewind_after(held.holds.poll);
             let holding = &claims.topics[topic];
-            let ordered = &run.setup.ordered[topic];
-            let versions = &run.setup.served[ordered.served()];
+            let ordered = &claims.run.setup.ordered[topic];
+            let versions = &claims.run.setup.served[ordered.served()];
             positions[topic] = Some(members.len());
             members.push(GroupMember {
                 topic: ordered.queue.topic,
@@ -180,6 +176,19 @@ impl GroupClaims {
                 members[n].in_flight[row.key.lane()].push(id);
             }
         });
+        members
+    }
+
+    fn describe(
+        &self,
+        claims: &LaneClaims<'_>,
+        group: usize,
+        members: Vec<GroupMember>,
+        lanes: &[usize],
+        limits: &LaneLimits,
+        reserved: &Reservation,
+    ) -> GroupClaim {
+        let run = claims.run;
         let lanes = lanes
             .iter()
             .zip(&limits.per_lane)
