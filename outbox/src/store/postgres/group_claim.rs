@@ -122,15 +122,15 @@ impl Connected {
                 "lane" => {
                     let lane = lane()?;
                     recorded[lane] = positions(row, TOPICS)?;
-                    (result.has_more[lane], result.is_whole[lane]) =
-                        (row.flag(HAS_MORE)?, row.flag(IS_COMPLETE)?);
+                    result.has_more[lane] = row.flag(HAS_MORE)?;
+                    result.is_whole[lane] = row.flag(IS_COMPLETE)?;
                 }
                 _ => {
-                    (result.merged, result.unreadable) =
-                        (positions(row, TOPICS)?, positions(row, UNKNOWN)?);
+                    result.merged = positions(row, TOPICS)?;
+                    result.unreadable = positions(row, UNKNOWN)?;
                     result.is_split = row.count(NUMBER)? as usize != result.merged.len();
-                    (result.are_others_empty, snapshot) =
-                        (row.flag(IS_COMPLETE)?, snapshot_in(row)?);
+                    result.are_others_empty = row.flag(IS_COMPLETE)?;
+                    snapshot = snapshot_in(row)?;
                 }
             }
             Ok(())
