@@ -1,9 +1,11 @@
 //! The claiming task. It finds the routes that have rows to claim, and claims from them in rotation.
 //!
-//! A probe finds the routes, and a *round* then claims once from each. `fetch` has these statements. The other files cover special cases:
+//! A probe finds the routes, and a *round* then claims once from each. `fetch` has these statements, and `start` passes the rows to
+//! their handlers. The other files cover special cases:
 //!
 //! * `unprobed` skips the probe if a notification has named the route, or if the route has a backlog.
 //! * `together` claims from several quiet routes in one statement, and `parallel` from a large backlog on two connections.
+//! * `paused` and `held_back` track the routes that are paused, or whose handlers are at their limits.
 //! * `one_by_one` finds the row that makes a claim fail.
 
 mod fetch;

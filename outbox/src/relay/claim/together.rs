@@ -1,4 +1,4 @@
-//! Claims from several quiet routes in one statement, which saves a commit for each further route.
+//! Claims from several *quiet* routes, which have no known backlog, in one statement. That saves a commit for each further route.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,8 @@
 //! Takes a claimed row to its recorded outcome: runs the handler, and settles the row.
 //!
 //! `dispatch` starts the rows of a claim. `run_handler` runs a handler for one message, and `call` runs a sink or a batch handler. Both
-//! make the `checks` first, and turn the result into a `verdict`. `settle` records verdicts in batches, and `report` then counts each attempt.
+//! make the `checks` first, and turn the result into a `verdict`. `settle` records verdicts in batches, at the times that `pace`
+//! decides, and `report` then counts each attempt.
 
 mod ambiguous;
 mod batches;

@@ -1,7 +1,7 @@
 //! How full a relay is.
 //!
-//! Rows have weights. A row with a fast handler weighs less, so more such rows fit. The weight follows from the handler's *prefetch*, the
-//! number of its rows that would fill the relay.
+//! Each handler has a *prefetch*, and one of its rows uses 1/prefetch of the capacity. That fraction is the row's *weight*. A fast handler
+//! has a larger prefetch, so more of its rows fit.
 
 /// The weight of a full row.
 const FULL_ROW: u64 = 10_000;

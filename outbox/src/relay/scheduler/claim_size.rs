@@ -7,8 +7,8 @@
 //! 3. the route's part of the relay's free capacity;
 //! 4. the rows that fit one statement, and the budget in bytes.
 //!
-//! [`claim_size`] decides for a topic without an order, and the test below it has examples. A claim from lanes shares the first two
-//! rules, and [`lane_claim_size`](super::lane_claim_size) has the rest.
+//! [`claim_size`] decides for a topic without an order, and the test below it has examples. A claim from lanes has its own form of
+//! the first rule ([`SlotRule::Ordered`]), shares the second, and has the rest in [`lane_claim_size`](super::lane_claim_size).
 
 use super::{capacity::Capacity, speed::Speed};
 use crate::row::lane::LANES;
@@ -31,7 +31,7 @@ pub(crate) struct RouteClaim {
     pub(crate) unordered_in_flight: usize,
     /// The routes that still have to claim in this round, including this one.
     pub(crate) due_routes: usize,
-    /// The routes that one statement claims from. Quiet routes share a statement.
+    /// The routes that one statement claims from. Routes without a known backlog share one.
     pub(crate) routes_in_statement: usize,
     /// The statements that claim from the route at once. A large backlog gets two.
     pub(crate) statements: usize,

@@ -1,7 +1,7 @@
 //! The budget for the payloads and headers that a relay holds.
 //!
-//! A queue may hold as many bytes as it leaves free. One queue therefore gets half of the budget, and however many queues hang, there is
-//! room for the next. A queue that holds nothing may always claim one message.
+//! A queue may claim while it holds no more bytes than remain free in the budget. One queue therefore gets half of the budget, and however
+//! many queues hang, there is room for the next. A queue that holds nothing may always claim one message.
 
 use std::sync::{
     Arc,

@@ -1,7 +1,7 @@
 //! Divides the lanes of each topic among the relays that serve it.
 //!
-//! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its *quota*, and only
-//! relays below their quota acquire those. So a lane normally moves at most twice when a relay joins or leaves.
+//! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its *quota*, and
+//! relays below their quota acquire those. Other relays wait for a few polls. So a lane normally moves at most twice when a relay joins or leaves.
 //!
 //! A relay also releases the lanes that it *declines* (see `scheduler/step_back.rs`), and acquires those only if no other relay does.
 //!
