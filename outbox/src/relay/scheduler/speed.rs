@@ -76,7 +76,10 @@ impl SpeedMeter {
 impl Speed {
     /// How many of the handler's rows the relay may hold, unless the application sets the prefetch.
     pub(crate) fn prefetch(self, least: usize) -> usize {
-        self.rows.min(MAX_PREFETCH).max(least)
+        match self.is_current {
+            true => self.rows.min(MAX_PREFETCH).max(least),
+            false => least,
+        }
     }
 }
 
@@ -104,6 +107,14 @@ mod tests {
         assert_eq!(prefetch_after(&meter, 200, millis(2)).await, MAX_PREFETCH);
         assert_eq!(prefetch_after(&meter, 200, millis(40)).await, 1_000);
         assert_eq!(prefetch_after(&meter, 1, millis(40)).await, 256);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_resets_the_prefetch() {
+        let meter = SpeedMeter::default();
+        assert_eq!(prefetch_after(&meter, 200, TARGET_BUFFER / 5).await, 1_000);
+        advance(3 * TARGET_BUFFER).await;
+        assert_eq!(meter.read().prefetch(256), 256);
     }
 
     #[tokio::test(start_paused = true)]
