@@ -1,4 +1,7 @@
 //! Runs many jobs concurrently on a few tasks. Most jobs finish without waiting, so they don't need a task of their own.
+//!
+//! This protects the application. With a task for each job, a claim would fill the runtime's queues, and the application's tasks would
+//! wait behind all of its handlers. `benches/README.md` has the figures.
 
 use std::{
     collections::VecDeque,

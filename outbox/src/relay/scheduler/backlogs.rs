@@ -1,6 +1,6 @@
 //! Tracks routes with a backlog, from which all relays claim as fast as they can.
 //!
-//! Concurrent claims scan past each other's rows. With dozens of relays, that becomes most of the database's work. A claim from a
+//! Concurrent claims scan past each other's rows. With sixteen relays, that is about half of the database's work. A claim from a
 //! backlog therefore *gives way* if several other claims are running: it returns no rows, and its relay tries again a little later.
 
 use std::{collections::HashMap, time::Duration};
