@@ -24,13 +24,13 @@ const TIME_SLICE: Duration = Duration::from_micros(100);
 
 /// A worker task also yields after this many jobs. Once a task has used up tokio's cooperative budget, every further job would have to
 /// wait.
-const MOST: usize = 32;
+const JOBS_PER_SLICE: usize = 32;
 
 /// How often the watchdog checks that jobs are making progress.
-const LOOK: Duration = Duration::from_millis(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// If fewer jobs than this start between two checks, they may be blocking their threads, and the watchdog adds worker tasks.
-const QUICK: usize = 10;
+const MIN_STARTS_PER_CHECK: usize = 10;
 
 /// A unit of work that starts and finishes on the same task.
 pub(crate) trait Job: Send + 'static {
@@ -41,22 +41,22 @@ pub(crate) trait Job: Send + 'static {
 /// task, and a new task takes over the remaining jobs.
 pub(crate) struct Workers<J> {
     tasks: TaskTracker,
-    left: Mutex<Left<J>>,
+    queue: Mutex<Queue<J>>,
 }
 
-struct Left<J> {
+struct Queue<J> {
     jobs: VecDeque<J>,
     /// The number of worker tasks that take jobs from this queue.
     workers: usize,
     /// The number of jobs started since the watchdog's last check.
-    begun: usize,
+    started: usize,
     is_watched: bool,
-    /// The last worker to yield had finished `MOST` jobs within `TIME_SLICE`. For jobs this small, a second task would spend more time on
-    /// sharing them than on running them.
+    /// The last worker to yield had finished `JOBS_PER_SLICE` jobs within `TIME_SLICE`. For jobs this small, a second task would spend
+    /// more time on sharing them than on running them.
     are_tiny: bool,
 }
 
-impl<J> Left<J> {
+impl<J> Queue<J> {
     /// Returns how many more worker tasks to spawn, and counts them as running.
     fn more_tasks(&mut self) -> usize {
         let tasks = match self.are_tiny {
@@ -73,10 +73,10 @@ impl<J: Job> Workers<J> {
     pub(crate) fn new(tasks: &TaskTracker) -> Arc<Self> {
         Arc::new(Self {
             tasks: tasks.clone(),
-            left: Mutex::new(Left {
+            queue: Mutex::new(Queue {
                 jobs: VecDeque::new(),
                 workers: 0,
-                begun: 0,
+                started: 0,
                 is_watched: false,
                 are_tiny: false,
             }),
@@ -86,12 +86,12 @@ impl<J: Job> Workers<J> {
     pub(crate) fn add(self: &Arc<Self>, jobs: Vec<J>) {
         let runtime = Handle::current();
         let may_block = runtime.runtime_flavor() != RuntimeFlavor::CurrentThread;
-        let mut left = locked(&self.left);
-        left.jobs.extend(jobs);
-        let more = left.more_tasks();
-        let needs_watch = may_block && !left.is_watched && left.jobs.len() > more;
-        left.is_watched |= needs_watch;
-        drop(left);
+        let mut queue = locked(&self.queue);
+        queue.jobs.extend(jobs);
+        let more = queue.more_tasks();
+        let needs_watch = may_block && !queue.is_watched && queue.jobs.len() > more;
+        queue.is_watched |= needs_watch;
+        drop(queue);
         if needs_watch {
             // The watchdog is not tracked, so a stopping relay does not wait for it.
             spawn_boxed(watch(Arc::downgrade(self)));
@@ -108,81 +108,81 @@ impl<J: Job> Workers<J> {
     }
 
     async fn work(self: Arc<Self>) {
-        let others = OnPanic(|| self.spawn(1));
-        let mut slice_began = Instant::now();
+        let replacement = OnPanic(|| self.spawn(1));
+        let mut slice_start = Instant::now();
         let mut done = 0;
         while let Some(next) = self.next() {
             let mut job = pin!(next.run());
             if poll!(job.as_mut()).is_pending() {
                 self.leave();
-                drop(others);
+                drop(replacement);
                 return job.await;
             }
             done += 1;
             // Don't read the clock after every job, because that is expensive compared with a tiny job.
-            let is_over = (done <= 4 || done % 4 == 0) && slice_began.elapsed() >= TIME_SLICE;
-            if done == MOST || is_over {
+            let is_over = (done <= 4 || done % 4 == 0) && slice_start.elapsed() >= TIME_SLICE;
+            if done == JOBS_PER_SLICE || is_over {
                 self.slice_ended(!is_over);
                 tokio::task::yield_now().await;
-                slice_began = Instant::now();
+                slice_start = Instant::now();
                 done = 0;
             }
         }
     }
 
     fn slice_ended(self: &Arc<Self>, in_time: bool) {
-        let mut left = locked(&self.left);
+        let mut queue = locked(&self.queue);
         // A single slow slice may only mean that the thread was preempted, so it takes two in a row to add workers.
-        let was_tiny = std::mem::replace(&mut left.are_tiny, in_time);
-        let more = if was_tiny { 0 } else { left.more_tasks() };
-        drop(left);
+        let was_tiny = std::mem::replace(&mut queue.are_tiny, in_time);
+        let more = if was_tiny { 0 } else { queue.more_tasks() };
+        drop(queue);
         self.spawn(more);
     }
 
     /// Returns the next job. `None` ends the calling worker.
     fn next(&self) -> Option<J> {
-        let mut left = locked(&self.left);
-        let next = left.jobs.pop_front();
+        let mut queue = locked(&self.queue);
+        let next = queue.jobs.pop_front();
         match next {
-            Some(_) => left.begun += 1,
-            None => left.workers -= 1,
+            Some(_) => queue.started += 1,
+            None => queue.workers -= 1,
         }
         next
     }
 
     /// Replaces a worker whose job has to wait.
     fn leave(self: &Arc<Self>) {
-        let mut left = locked(&self.left);
-        left.are_tiny = false;
-        if left.jobs.is_empty() {
-            left.workers -= 1;
+        let mut queue = locked(&self.queue);
+        queue.are_tiny = false;
+        if queue.jobs.is_empty() {
+            queue.workers -= 1;
             return;
         }
-        drop(left);
+        drop(queue);
         self.spawn(1);
     }
 
     /// Doubles the number of workers if the jobs are slow. Returns whether any jobs still need watching.
-    fn look(self: &Arc<Self>) -> bool {
-        let mut left = locked(&self.left);
-        let more = match left.begun < QUICK {
-            true => left.jobs.len().min(left.workers.max(1)),
+    fn check_progress(self: &Arc<Self>) -> bool {
+        let mut queue = locked(&self.queue);
+        let more = match queue.started < MIN_STARTS_PER_CHECK {
+            true => queue.jobs.len().min(queue.workers.max(1)),
             false => 0,
         };
-        left.workers += more;
-        left.begun = 0;
-        left.is_watched = left.jobs.len() > more;
-        let goes_on = left.is_watched;
-        drop(left);
+        queue.workers += more;
+        queue.started = 0;
+        queue.is_watched = queue.jobs.len() > more;
+        let is_watched = queue.is_watched;
+        drop(queue);
         self.spawn(more);
-        goes_on
+        is_watched
     }
 }
 
 async fn watch<J: Job>(jobs: Weak<Workers<J>>) {
     loop {
-        tokio::time::sleep(LOOK).await;
-        if !jobs.upgrade().is_some_and(|jobs| jobs.look()) {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !jobs.upgrade().is_some_and(|jobs| jobs.check_progress()) {
             return;
         }
     }
@@ -218,7 +218,7 @@ mod tests {
         }
     }
 
-    async fn all_end<F>(jobs: impl IntoIterator<Item = F>)
+    async fn run_all<F>(jobs: impl IntoIterator<Item = F>)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -237,7 +237,7 @@ mod tests {
                 all.wait().await;
             }
         };
-        all_end((0..100).map(job)).await;
+        run_all((0..100).map(job)).await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -249,27 +249,27 @@ mod tests {
                 block_in_place(|| all.wait());
             }
         };
-        all_end((0..10).map(job)).await;
+        run_all((0..10).map(job)).await;
     }
 
     #[tokio::test]
     async fn jobs_start_in_order_across_yields() {
         let tasks = TaskTracker::new();
-        let begun = Arc::new(Mutex::new(Vec::new()));
+        let started = Arc::new(Mutex::new(Vec::new()));
         let jobs = Workers::new(&tasks);
         for first in [0, 10, 20] {
             let job = |job| {
-                let begun = Arc::clone(&begun);
+                let started = Arc::clone(&started);
                 Test(async move {
                     std::thread::sleep(TIME_SLICE);
-                    locked(&begun).push(job);
+                    locked(&started).push(job);
                 })
             };
             jobs.add((first..first + 10).map(job).collect());
         }
         tasks.close();
         tasks.wait().await;
-        assert_eq!(*locked(&begun), (0..30).collect::<Vec<_>>());
+        assert_eq!(*locked(&started), (0..30).collect::<Vec<_>>());
     }
 
     #[tokio::test]
@@ -299,7 +299,7 @@ mod tests {
                 done.send(job).expect("the test waits");
             }
         };
-        all_end([1, 2, 3].map(job)).await;
+        run_all([1, 2, 3].map(job)).await;
         drop(done);
         let all = [jobs.recv().await, jobs.recv().await, jobs.recv().await];
         assert_eq!(all, [Some(1), Some(3), None]);
