@@ -69,6 +69,10 @@ impl Run {
         Arc<Self>,
         impl Future<Output = Result<Counts, Error>> + Send + use<>,
     ) {
+        // A run begins with small claims, however fast its handlers were in an earlier run.
+        for served in &setup.served {
+            served.limiter.speed.reset();
+        }
         let (run, outcomes) = Self::new(setup, mode, common);
         (Arc::clone(&run), run.run(outcomes))
     }

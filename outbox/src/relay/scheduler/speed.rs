@@ -62,6 +62,10 @@ impl SpeedMeter {
         recent.current += rows as f32 * weight;
     }
 
+    pub(crate) fn reset(&self) {
+        *locked(&self.recent) = Recent::default();
+    }
+
     pub(crate) fn read(&self) -> Speed {
         let recent = locked(&self.recent);
         let age = recent.began.map_or(SLOW, |began| began.elapsed());

@@ -164,9 +164,9 @@ async fn an_earlier_run_does_not_enlarge_a_relays_prefetch(db: Db) {
     db.insert_tasks(TASK, 1_000).await;
     let running = relay.spawn();
     recorder.started(quick + 64).await;
-    // A few polls. The handler counts as fast for a moment after the drain.
+    // A few polls.
     tokio::time::sleep(millis(200)).await;
-    assert!(db.count("state = 'processing'").await <= 256);
+    assert_eq!(db.count("state = 'processing'").await, 64);
     gate.open();
     all_delivered(&db).await;
     running.shutdown().await.expect("stops");
