@@ -314,8 +314,8 @@ pub(crate) struct OrderedClaim {
     pub(crate) cutoff: Option<DbTime>,
     /// No probe came before this claim, so it must return nothing if the queue is paused, has subscribers, or has an outage.
     #[cfg_attr(
-        not(feature = "postgres"),
-        expect(dead_code, reason = "only Postgres has claims without a probe")
+        not(any(feature = "mysql", feature = "postgres")),
+        expect(dead_code, reason = "SQLite has no claims without a probe")
     )]
     pub(crate) is_unprobed: bool,
 }
