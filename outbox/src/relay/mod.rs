@@ -2,7 +2,7 @@
 //!
 //! Start with [`Relay::builder`]. [Run relays](crate::docs::running_relays) explains how to deploy one.
 
-// The folders form layers, and imports only point down. ARCHITECTURE.md describes them.
+// The folders form layers. ARCHITECTURE.md lists them, and says which may import which.
 
 mod builder;
 mod handle;

@@ -25,7 +25,7 @@ use crate::relay::{
     state::lanes::GroupLoad,
 };
 
-/// If a lane has no room for this long although a call could start, one handler's rows may be prefetch it. The topics then also claim
+/// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
 /// separately, each within its own limits.
 const LONGEST_FULL: Duration = Duration::from_secs(2);
 

@@ -27,7 +27,7 @@ pub(super) struct TopicHolds {
     pub(super) token: Uuid,
     /// The token with which the relay last restored each lane.
     pub(super) restored_with: [Option<Uuid>; LANES],
-    /// For each lane, when the other relays have seen that this one holds it.
+    /// For each lane, the time by which the other relays will have seen that this one holds it.
     seen_held_at: [Instant; LANES],
     pub(super) quota: LaneQuota,
     pub(super) keeps_surplus_until: Instant,
@@ -44,7 +44,7 @@ pub(in crate::relay::ordered) enum Lane {
     /// Acquired but not yet restored. The next attempt to restore it is not before this time.
     Taken(Instant),
     Held,
-    /// A surplus lane. It is released when none of its rows are in flight.
+    /// A surplus or declined lane. It is not released while any of its rows are in flight.
     Leaving,
 }
 
