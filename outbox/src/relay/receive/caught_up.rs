@@ -28,7 +28,10 @@ impl CaughtUp {
         let now = Instant::now();
         self.has_lag = lag.is_some();
         match self.target {
-            _ if lag == Some(0) => (self.at, self.target) = (Some(now), None),
+            _ if lag == Some(0) => {
+                self.at = Some(now);
+                self.target = None;
+            }
             Some((since, target)) if records >= target && now >= since + SETTLING => {
                 self.at = Some(since);
                 self.target = None;

@@ -99,7 +99,10 @@ impl Shared {
     }
 
     pub(in crate::relay) fn set_backlog(&self, backlog: Backlog) {
-        self.update(|status| (status.backlog, status.stuck) = (backlog.waiting, backlog.stuck));
+        self.update(|status| {
+            status.backlog = backlog.waiting;
+            status.stuck = backlog.stuck;
+        });
     }
 
     pub(in crate::relay) fn get(&self) -> SourceStatus {

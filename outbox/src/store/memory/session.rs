@@ -262,7 +262,10 @@ impl Session for Connected {
         self.run_locking(|table| {
             match table.held(lease).filter(|row| !row.is_unwritten()) {
                 Some(row) if row.is_locked => return Err(Locked),
-                Some(row) => (row.unsettled, row.isolated_by) = (2, Some(self.store.process)),
+                Some(row) => {
+                    row.unsettled = 2;
+                    row.isolated_by = Some(self.store.process);
+                }
                 None => {}
             }
             Ok(())

@@ -62,7 +62,10 @@ impl Connected {
         self.run_for_each(query, |row| {
             match row.maybe_id(0)? {
                 Some(_) => found.push((row.int(CELL)?, unwritten_row(row)?)),
-                None => (recorded, snapshot) = (row.try_get(RECORDED_CELLS)?, snapshot_in(row)?),
+                None => {
+                    recorded = row.try_get(RECORDED_CELLS)?;
+                    snapshot = snapshot_in(row)?;
+                }
             }
             Ok(())
         })

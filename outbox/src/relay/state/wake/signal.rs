@@ -37,7 +37,10 @@ impl<T: Ord + Default> Signal<T> {
 
     /// Signals a notification that does not say where its rows are.
     pub(crate) fn published(&self) {
-        self.add(|reasons| (reasons.look, reasons.is_notified) = (true, true));
+        self.add(|reasons| {
+            reasons.look = true;
+            reasons.is_notified = true;
+        });
     }
 
     pub(crate) fn look(&self) {
