@@ -82,10 +82,7 @@ impl Admin {
             return self.scan_reasons(filter, u64::from(limit)).await;
         }
         let rows = self.read(filter.of("reasons").bind(limit)).await?;
-        let reasons: Result<Vec<_>, _> = rows
-            .iter()
-            .map(DeadReason::read)
-            .collect::<Result<Vec<_>, _>>();
+        let reasons: Result<Vec<_>, _> = rows.iter().map(DeadReason::read).collect();
         reasons.map(merge)
     }
 

@@ -235,10 +235,8 @@ pub(super) async fn check_capture(store: &Postgres) -> Result<(), Error> {
             .bind(column);
         async move {
             let rows = store.run(query).await.context(OPERATION)?;
-            let names: Result<Vec<String>, sqlx::Error> = rows
-                .iter()
-                .map(|row| row.try_get(0))
-                .collect::<Result<Vec<_>, _>>();
+            let names: Result<Vec<String>, sqlx::Error> =
+                rows.iter().map(|row| row.try_get(0)).collect();
             Ok::<_, Error>(names.context(OPERATION)?.join("`, `"))
         }
     };

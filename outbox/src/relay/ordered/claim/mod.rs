@@ -186,7 +186,7 @@ impl<'r> LaneClaims<'r> {
         self.pacing.waits |= blocked_keys.is_busy;
         // The key's rows may be settled before this round ends, and a drain must not take that for the end.
         self.pacing.is_held_back |= blocked_keys.is_busy && self.run.mode == Mode::Drain;
-        let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
+        let served = self.served(topic);
         // The key that has met an outage may be the only one for the next trial.
         let is_soon = |at: Instant| {
             at <= Instant::now() + served.availability.waits().unwrap_or_default() + FIRST_WAIT
