@@ -21,6 +21,7 @@ list_full() {
   postgres-14     every behaviour on the oldest supported Postgres
   rabbitmq-4      the sink and the source on RabbitMQ 4
   mariadb         every behaviour on Debian's MariaDB, the oldest supported one that Debian or conda-forge has
+  mariadb-11      every behaviour on MariaDB 11.8 from Debian 13, which has snapshot isolation; needs root
   other           the tests that belong to no other job, such as the largest model search, at full size
   pooler          every behaviour through PgBouncer
   postgres-18     every behaviour on the newest Postgres
@@ -76,6 +77,7 @@ run_full() {
         ;;
     postgres-14) on_postgres_version 14.1 ;;
     postgres-18) on_postgres_version 18.6 ;;
+    mariadb-11) on_mariadb_11 ;;
     mysql-8) on_mysql_version 8.0.21 ;;
     mysql-9) on_mysql_version "$mysql_9" ;;
     random-mysql | large-mysql) at_full_size "${1%-*}" mariadb "mysql-server=$mysql_9" ;;
@@ -165,6 +167,17 @@ on_postgres_version() {
         unsupported+='|^databases::plans::|^tables::format_1[23]::'
     fi
     run_tests_with_drivers "$(tests_on postgres) - test(/$unsupported/)"
+}
+
+on_mariadb_11() {
+    [[ $(id -u) == 0 ]] || die 'the job mariadb-11 needs root, for debootstrap and chroot'
+    prepare
+    scripts/setup mariadb debootstrap
+    # The server runs as a user who may not be able to read the target folder.
+    export OUTBOX_MARIADB_ROOT=$scratch/programs
+    cp -r "$(scripts/fetch mariadb-11)" "$OUTBOX_MARIADB_ROOT"
+    ln -s "$(command -v my_print_defaults)" "$(command -v resolveip)" "$OUTBOX_MARIADB_ROOT/bin"
+    run_tests_with_drivers "$(tests_on mariadb) - $released_tests"
 }
 
 on_mysql_version() {
