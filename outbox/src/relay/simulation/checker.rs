@@ -28,6 +28,8 @@ pub(super) enum Kind {
     Postponed(Duration),
     /// It fails on every replica.
     Bad,
+    /// Every replica reports that its dependency is unavailable, such as the server of one customer.
+    Unavailable,
     /// Its call lasts as long as `Checker::is_hanging` is set.
     Hangs,
     Poison,
@@ -52,7 +54,7 @@ pub(super) enum Defect {
 }
 
 /// A message's number, and one of its subscribers.
-type MessageCopy = (usize, String);
+pub(super) type MessageCopy = (usize, String);
 
 /// The messages that a subscriber must get in sequence. An unordered message has a key of its own.
 #[derive(Debug, Default)]
@@ -87,6 +89,8 @@ pub(super) struct Checker {
     pub(super) crashed: BTreeSet<usize>,
     /// The rows whose isolated run was hit by a fault. No relay can tell them from poison messages.
     pub(super) unlucky: BTreeSet<Uuid>,
+    /// For each message, how long its first call came after its publication, or after the end of its key's previous message.
+    pub(super) delays: BTreeMap<MessageCopy, Duration>,
     /// By order, key and subscriber.
     sequences: BTreeMap<(&'static str, String, String), Sequence>,
     copies: BTreeMap<Uuid, MessageCopy>,
@@ -169,10 +173,10 @@ impl Checker {
                 continue;
             };
             let copy = (row.number, row.queue.subscriber.clone());
-            let mut earlier = self.sequences[&self.sequence_of(&copy)]
-                .unsettled
-                .iter()
-                .take_while(|it| **it < row.number);
+            let sequence = &self.sequences[&self.sequence_of(&copy)];
+            let delay = call.at.since(sequence.advanced_at);
+            self.delays.entry(copy.clone()).or_insert(delay);
+            let mut earlier = sequence.unsettled.iter().take_while(|it| **it < row.number);
             if earlier.any(|number| !self.delivered.contains(&(*number, copy.1.clone()))) {
                 broken.push("it overtakes an earlier message");
             }

@@ -13,6 +13,7 @@ mod fleet;
 mod groups;
 mod handlers;
 mod in_process;
+mod ordinary_day;
 mod process;
 mod races;
 mod scenario;
@@ -108,6 +109,11 @@ fn relays_keep_their_guarantees() {
 #[test]
 fn relays_keep_delivering_through_deploys() {
     run_seeds(100, deploys::run);
+}
+
+#[test]
+fn relays_keep_good_messages_moving_on_an_ordinary_day() {
+    run_seeds(6, ordinary_day::with_all_troubles);
 }
 
 #[test]

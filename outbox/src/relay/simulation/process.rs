@@ -44,6 +44,8 @@ pub(super) struct Settings {
     pub(super) mode: Mode,
     pub(super) poll_interval: Duration,
     pub(super) max_attempts: u32,
+    /// The first delay of a retry, and the longest.
+    backoff: (Duration, Duration),
     pub(super) listens: bool,
     /// Connections beyond the lowest limit.
     spares: usize,
@@ -91,8 +93,17 @@ impl Settings {
         }
     }
 
-    /// The library's defaults, apart from the backoff, the store timeout and the grace period.
+    /// Like [`defaults`](Self::defaults), with quick retries and a short grace period, which keep a run short.
     pub(super) fn usual(topics: Vec<Topic>, listens: bool) -> Self {
+        Self {
+            backoff: (millis(500), millis(2_000)),
+            grace: millis(1_000),
+            ..Self::defaults(topics, listens)
+        }
+    }
+
+    /// The library's defaults, apart from the store timeout.
+    pub(super) fn defaults(topics: Vec<Topic>, listens: bool) -> Self {
         let config = Config::default();
         Self {
             topics,
@@ -102,9 +113,10 @@ impl Settings {
             lease: config.lease,
             poll_interval: config.poll_interval,
             max_attempts: config.retry.max_attempts,
+            backoff: (config.retry.base, config.retry.cap),
             listens,
             spares: 4,
-            grace: millis(1_000),
+            grace: config.grace,
             is_newer: false,
             mode: Mode::Serve,
         }
@@ -128,7 +140,7 @@ impl Settings {
         .lease(self.lease)
         .poll_interval(self.poll_interval)
         .max_attempts(self.max_attempts)
-        .backoff(millis(500), millis(2_000))
+        .backoff(self.backoff.0, self.backoff.1)
         .store_timeout(STORE_TIMEOUT)
         .grace(self.grace)
         .max_connections(self.spares + if self.listens { 4 } else { 2 })

@@ -233,6 +233,7 @@ impl Service {
             }
             (_, Destination::Down) => Err(HandlerError::unavailable("the destination is down")),
             (Kind::Bad, _) => Err(HandlerError::retry("no such account")),
+            (Kind::Unavailable, _) => Err(HandlerError::unavailable("the customer is offline")),
             (Kind::FailsOnce, _) if attempt == 1 => {
                 Err(HandlerError::retry("the first attempt fails"))
             }

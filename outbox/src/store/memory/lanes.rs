@@ -247,9 +247,11 @@ impl Lanes for Connected {
             let mut taken = Vec::new();
             for (n, (queue, number)) in lanes.iter().enumerate() {
                 let lane = table.lane(*queue, *number);
-                if lane.holder == relay || lane.held_until <= now {
+                let is_free = lane.held_until <= now;
+                if is_free || lane.holder == relay {
                     lane.holder = relay;
                     lane.held_until = now.plus(hold);
+                    table.lane_moves += usize::from(is_free);
                     taken.push(n);
                 }
             }

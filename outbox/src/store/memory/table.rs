@@ -51,6 +51,8 @@ pub(crate) struct Table {
     pub(crate) paused: BTreeSet<&'static str>,
     /// How many operations the relays have sent.
     pub(crate) operations: usize,
+    /// How often a relay has acquired a free lane.
+    pub(crate) lane_moves: usize,
     /// If this is set, the relays hear of each publish before its commit, like a relay in the publisher's process on MySQL.
     pub(crate) publisher: Option<tokio::sync::broadcast::Sender<Written>>,
     /// All notifications so far.

@@ -1,0 +1,245 @@
+//! Sound fleets with default settings, and with the troubles that every real one has: bad messages, calls that fail now and then,
+//! unavailable keys and rolling deploys.
+//!
+//! The protections against broken replicas cannot tell these troubles from a defect at first, so they move lanes for them too. These tests
+//! bound what the good messages pay for that. Every change to a protection has to pass them.
+
+use std::time::Duration;
+
+use super::{
+    RANDOM, below,
+    checker::{Defect, Kind},
+    first_seed,
+    fleet::{Fleet, STEP},
+    millis, one_in, pick,
+    process::Settings,
+    service::{DOOR, ORDERED, PLAIN, Topic},
+};
+use crate::{relay::support::locked, row::lane::LANES};
+
+/// A good message is late if it waits longer for its first call. That allows for the poll that notices it, and for one move of its lane.
+const LATE: Duration = millis(2_500);
+
+/// Two minutes with ten good messages a second.
+const STEPS: usize = 1_200;
+
+#[derive(Debug, Clone, Copy)]
+struct Day {
+    relays: usize,
+    listens: bool,
+    topics: &'static [Topic],
+    /// One message in eleven fails on every replica.
+    has_bad_messages: bool,
+    /// The first call fails for one good message in twenty.
+    has_flaky_calls: bool,
+    unavailable_keys: usize,
+    /// Each relay is replaced, ten seconds after the previous one.
+    has_deploy: bool,
+}
+
+const CALM: Day = Day {
+    relays: 2,
+    listens: true,
+    topics: &[ORDERED],
+    has_bad_messages: false,
+    has_flaky_calls: false,
+    unavailable_keys: 0,
+    has_deploy: false,
+};
+
+#[derive(Debug)]
+struct Cost {
+    late_messages: usize,
+    longest_wait: Duration,
+    lane_moves: usize,
+}
+
+/// Starts relays at different points between their polls, and waits until they have divided the lanes.
+fn fleet(topics: &[Topic], relays: usize, listens: bool) -> Fleet {
+    let mut fleet = Fleet::new(Settings::defaults(topics.to_vec(), listens), 0);
+    for _ in 0..relays {
+        fleet.wait(millis(below(1_000)));
+        fleet.start();
+    }
+    fleet.wait(millis(15_000));
+    locked(&fleet.table).lane_moves = 0;
+    fleet
+}
+
+fn is_good(kind: Kind) -> bool {
+    !matches!(kind, Kind::Bad | Kind::Unavailable)
+}
+
+fn has_delivered_good_messages(fleet: &Fleet) -> bool {
+    let checker = locked(&fleet.checker);
+    !checker
+        .waiting()
+        .any(|(number, _)| is_good(checker.messages[number].kind))
+}
+
+impl Day {
+    fn run(self, seed: u64) -> Cost {
+        RANDOM.set(Some(seed));
+        let mut fleet = fleet(self.topics, self.relays, self.listens);
+        for step in 0..STEPS {
+            self.publish(&fleet, step);
+            if self.has_deploy && (4..4 + self.relays).contains(&(step / 100)) {
+                match step % 100 {
+                    0 => _ = fleet.start(),
+                    30 => fleet.processes[0].run.context.stop.cancel(),
+                    _ => {}
+                }
+            }
+            fleet.step();
+        }
+        fleet.within(millis(30_000), has_delivered_good_messages);
+        let checker = locked(&fleet.checker);
+        let waits = checker.delays.iter().filter_map(|((number, _), wait)| {
+            is_good(checker.messages[*number].kind).then_some(*wait)
+        });
+        Cost {
+            late_messages: waits.clone().filter(|wait| *wait > LATE).count(),
+            longest_wait: waits.max().expect("there are good messages"),
+            lane_moves: locked(&fleet.table).lane_moves,
+        }
+    }
+
+    /// The messages that fail for good have keys of their own.
+    fn publish(self, fleet: &Fleet, step: usize) {
+        let publish = |key: String, kind| {
+            fleet.publish(pick(self.topics), &key, kind, millis(pick(&[0, 5, 80])));
+        };
+        let kind = match self.has_flaky_calls && one_in(20) {
+            true => Kind::FailsOnce,
+            false => Kind::Healthy,
+        };
+        publish(format!("key-{}", below(200)), kind);
+        if self.has_bad_messages && step.is_multiple_of(10) {
+            publish(format!("bad-{step}"), Kind::Bad);
+        }
+        if step.is_multiple_of(20) && step / 20 < self.unavailable_keys {
+            publish(format!("offline-{step}"), Kind::Unavailable);
+        }
+    }
+
+    /// Requires that no good message is late, with a listener and without one.
+    fn delays_nothing(self, most_lane_moves: usize) {
+        for listens in [true, false] {
+            let day = Self { listens, ..self };
+            let cost = day.run(1);
+            assert!(
+                cost.late_messages == 0 && cost.lane_moves <= most_lane_moves,
+                "{day:?}: {cost:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn bad_messages_delay_no_other_key() {
+    for relays in [2, 4] {
+        let day = Day {
+            relays,
+            has_bad_messages: true,
+            ..CALM
+        };
+        day.delays_nothing(200);
+    }
+}
+
+#[test]
+fn unavailable_keys_delay_no_other_key() {
+    let day = Day {
+        unavailable_keys: 6,
+        ..CALM
+    };
+    day.delays_nothing(16);
+}
+
+#[test]
+fn calls_that_fail_now_and_then_move_no_lane() {
+    let day = Day {
+        has_flaky_calls: true,
+        ..CALM
+    };
+    day.delays_nothing(0);
+}
+
+#[test]
+fn a_rolling_deploy_moves_each_lane_about_twice() {
+    let day = Day {
+        has_deploy: true,
+        ..CALM
+    };
+    day.delays_nothing(2 * LANES);
+}
+
+/// With all troubles at once, a lane can move twice in a row, and the lanes of an enum need a few polls to follow each other.
+pub(super) fn with_all_troubles(seed: u64) {
+    RANDOM.set(Some(seed));
+    let day = Day {
+        relays: 2 + below(3),
+        listens: one_in(2),
+        topics: pick(&[&[ORDERED][..], &[ORDERED, PLAIN], &DOOR]),
+        has_bad_messages: true,
+        has_flaky_calls: true,
+        unavailable_keys: below(7),
+        has_deploy: one_in(2),
+    };
+    let cost = day.run(seed);
+    assert!(
+        cost.late_messages <= STEPS / 100
+            && cost.longest_wait <= millis(6_000)
+            && cost.lane_moves <= 250 * day.topics.len(),
+        "{day:?}: {cost:?}"
+    );
+}
+
+/// Keeps the relays succeeding, with one message a second.
+fn trickle(fleet: &mut Fleet, duration: Duration, kind: Kind) {
+    for _ in 0..duration.as_secs() {
+        let key = locked(&fleet.checker).messages.len().to_string();
+        fleet.publish(ORDERED, &key, kind, Duration::ZERO);
+        fleet.wait(10 * STEP);
+    }
+}
+
+#[test]
+fn the_lane_of_an_unavailable_key_moves_ever_more_rarely() {
+    RANDOM.set(Some(first_seed()));
+    let mut fleet = fleet(&[ORDERED], 2, true);
+    fleet.publish(ORDERED, "offline", Kind::Unavailable, Duration::ZERO);
+    trickle(&mut fleet, millis(900_000), Kind::Healthy);
+    // Each offer is followed by the move of another lane, which evens the numbers out.
+    let moves = locked(&fleet.table).lane_moves;
+    assert!((2..=8).contains(&moves), "{moves}");
+}
+
+/// The broken replicas never step back, and the bad messages make the sound one offer lanes too.
+#[test]
+fn broken_replicas_kill_no_good_message_among_bad_ones() {
+    RANDOM.set(Some(first_seed()));
+    for broken in [1, 2] {
+        let mut fleet = fleet(&[ORDERED], broken + 1, one_in(2));
+        let defects = (1..=broken).map(|id| (id, Defect::Errors));
+        locked(&fleet.checker).defects.extend(defects);
+        for number in 0..300 {
+            let kind = match number % 10 {
+                0 => Kind::Bad,
+                1..5 => Kind::Healthy,
+                _ => Kind::NeedsNoWork,
+            };
+            fleet.publish(ORDERED, &format!("key-{number}"), kind, millis(5));
+            fleet.step();
+        }
+        let began = fleet.now;
+        while !has_delivered_good_messages(&fleet) {
+            assert!(
+                fleet.now.since(began) < millis(600_000),
+                "a good message still waits"
+            );
+            trickle(&mut fleet, millis(1_000), Kind::NeedsNoWork);
+            fleet.wait(millis(500));
+        }
+    }
+}
