@@ -28,10 +28,11 @@ ORDER BY message.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: written
-SELECT LOWER(HEX(o.id)) AS answer
+SELECT LOWER(HEX(UNHEX(listed.id))) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
-STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-WHERE o.fencing_token = UNHEX(listed.fencing_token);
+WHERE UNHEX(listed.fencing_token) = IF((FALSE /*M!101108 OR @@innodb_snapshot_isolation */ /*M!110000 .key_buffer_size */ /*M!110402 OR @@innodb_snapshot_isolation */),
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id) LOCK IN SHARE MODE),
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id)));
 
 -- name: untoken
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
@@ -52,7 +53,8 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
     ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
     AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
     AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
-WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE';
+WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE'
+    AND NOT (/*M! @@tx_isolation = 'REPEATABLE-READ' AND */ (FALSE /*M!101108 OR @@innodb_snapshot_isolation */ /*M!110000 .key_buffer_size */ /*M!110402 OR @@innodb_snapshot_isolation */));
 
 -- name: lock_seen
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(IF(o.subscriber = '', o.dedup_key, NULL) USING utf8mb4), o.state)

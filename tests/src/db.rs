@@ -235,6 +235,28 @@ impl Db {
         })
     }
 
+    /// The same MySQL or MariaDB database through a pool whose sessions begin with this statement.
+    ///
+    /// # Panics
+    ///
+    /// On another database.
+    #[must_use]
+    pub fn with_session(&self, statement: &str) -> Self {
+        let Self::Mysql(db) = self else {
+            panic!("only for MySQL and MariaDB; see `with_settings`")
+        };
+        Self::Mysql(db.with_session(statement))
+    }
+
+    /// Whether the application's sessions have MariaDB's `innodb_snapshot_isolation` on.
+    pub async fn has_snapshot_isolation(&self) -> bool {
+        let Self::Mysql(db) = self else { return false };
+        let setting =
+            "SHOW VARIABLES WHERE variable_name = 'innodb_snapshot_isolation' AND value = 'ON'";
+        let found = sqlx::raw_sql(setting).fetch_all(&db.pool).await;
+        !found.expect("the server lists its settings").is_empty()
+    }
+
     /// The same Postgres database as another role.
     ///
     /// # Panics

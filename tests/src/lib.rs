@@ -50,7 +50,8 @@ pub use self::{
 /// * `unpooled`: on every database, but not through the pooler;
 /// * `servers`: on Postgres, through the pooler too, and on MariaDB: SQLite has no server;
 /// * `postgres`, `mariadb`, `sqlite`: on that database (`postgres` through the pooler as well);
-/// * `direct`: on Postgres, but not through the pooler. The list says why.
+/// * `direct`: on Postgres, but not through the pooler. The list says why;
+/// * `snapshots`: on MariaDB, with `innodb_snapshot_isolation` off, and again with it on. MySQL has only the former.
 ///
 /// A behaviour that is in no list is an unused function, which the compiler reports.
 ///
@@ -68,6 +69,7 @@ macro_rules! on_every_database {
         $(postgres: [$($postgres:ident),* $(,)?] $(,)?)?
         $(direct: [$($direct:ident),* $(,)?] $(,)?)?
         $(mariadb: [$($mariadb:ident),* $(,)?] $(,)?)?
+        $(snapshots: [$($snapshots:ident),* $(,)?] $(,)?)?
         $(sqlite: [$($(#[$on_sqlite:meta])? $sqlite:ident),* $(,)?] $(,)?)?
     ) => {
         mod postgres {
@@ -87,6 +89,17 @@ macro_rules! on_every_database {
             $crate::on_every_database! {
                 @on_server mariadb [$($($all)*)? $($($unpooled)*)? $($($servers)*)? $($($mariadb)*)?]
             }
+            $(
+                use super::{$($snapshots),*};
+
+                mod snapshot_isolation_off {
+                    $crate::on_every_database! { @on_server snapshot_isolation_off [$($snapshots)*] }
+                }
+
+                mod snapshot_isolation_on {
+                    $crate::on_every_database! { @on_server snapshot_isolation_on [$($snapshots)*] }
+                }
+            )?
         }
 
         mod sqlite {
@@ -131,6 +144,13 @@ pub fn run_on(
             "postgres" => Db::postgres().await,
             "pooler" => Db::pooler().await,
             "mariadb" => Db::mariadb().await,
+            // MySQL skips the comment.
+            "snapshot_isolation_off" => Db::mariadb()
+                .await
+                .with_session("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */"),
+            "snapshot_isolation_on" => Db::mariadb()
+                .await
+                .with_session("SET innodb_snapshot_isolation = ON"),
             "sqlite" => Db::sqlite().await,
             other => unreachable!("the macro names no database `{other}`"),
         };

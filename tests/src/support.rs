@@ -172,3 +172,14 @@ pub async fn pause(db: &Db, topic: &str) -> bool {
 pub async fn resume(db: &Db, topic: &str) -> bool {
     each!(db, pool => db.outbox().resume(pool, topic).await).expect("resumes")
 }
+
+/// With snapshot isolation, a transaction fails if it locks a row that is newer than its snapshot. Requires that error there, and
+/// returns the result elsewhere.
+pub async fn unless_snapshot_is_stale<T>(db: &Db, result: Result<T, outbox::Error>) -> Option<T> {
+    if !db.has_snapshot_isolation().await {
+        return Some(result.expect("succeeds"));
+    }
+    let error = result.map(drop).expect_err("the snapshot is stale");
+    assert!(error.is_retryable(), "{error}");
+    None
+}

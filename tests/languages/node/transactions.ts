@@ -56,6 +56,7 @@ async function expectRefused(tx: OutboxTransaction): Promise<void> {
 if (url.startsWith("mysql")) {
     const other = await connect();
     await other.execute("SET innodb_lock_wait_timeout = 1");
+    await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */");
     for (const duplicate of [false, true]) {
         await execute("BEGIN");
         const keyed = ledgerPosted.prepare(message(KEPT), { dedupKey: "é🦀" });
@@ -66,6 +67,18 @@ if (url.startsWith("mysql")) {
         await other.execute("BEGIN");
         await ledgerPosted.publish(other.tx, message("does not wait"));
         await other.execute("ROLLBACK");
+        await execute("COMMIT");
+    }
+    await execute("DELETE FROM outbox");
+
+    // The last UPDATE would fail if the publish had started a snapshot.
+    await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */");
+    await execute("CREATE TABLE node_stock AS SELECT 0 AS sold");
+    for (const duplicate of [false, true]) {
+        await execute("BEGIN");
+        assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedupKey: "é🦀" })).duplicate, duplicate);
+        await other.execute("UPDATE node_stock SET sold = sold + 1");
+        await execute("UPDATE node_stock SET sold = sold + 1");
         await execute("COMMIT");
     }
     await execute("DELETE FROM outbox");

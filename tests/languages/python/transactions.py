@@ -113,6 +113,7 @@ def with_statements() -> None:
 def with_a_duplicate_on_mysql() -> None:
     other, execute_other = connect()
     execute_other("SET innodb_lock_wait_timeout = 1")
+    execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
     for duplicate in False, True:
         execute("BEGIN")
         twice = [ledger_posted.prepare(message(KEPT), dedup_key="é🦀") for _ in range(2)]
@@ -120,6 +121,20 @@ def with_a_duplicate_on_mysql() -> None:
         execute_other("BEGIN")
         ledger_posted.publish(other, message("does not wait"))
         execute_other("ROLLBACK")
+        execute("COMMIT")
+    execute("DELETE FROM outbox")
+
+
+def with_snapshot_isolation_on_mariadb() -> None:
+    """The last UPDATE would fail if the publish had started a snapshot."""
+    _, execute_other = connect()
+    execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */")
+    execute("CREATE TABLE python_stock AS SELECT 0 AS sold")
+    for duplicate in False, True:
+        execute("BEGIN")
+        assert ledger_posted.publish(plain, message(KEPT), dedup_key="é🦀").duplicate == duplicate
+        execute_other("UPDATE python_stock SET sold = sold + 1")
+        execute("UPDATE python_stock SET sold = sold + 1")
         execute("COMMIT")
     execute("DELETE FROM outbox")
 
@@ -225,6 +240,7 @@ async def with_async_drivers() -> None:
 
 if PARTS.scheme == "mysql":
     with_a_duplicate_on_mysql()
+    with_snapshot_isolation_on_mariadb()
 with_statements()
 with_sqlalchemy()
 with_django()

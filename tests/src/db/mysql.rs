@@ -75,19 +75,25 @@ impl MysqlDb {
         Self::pool_with(options, connections, &[SESSION])
     }
 
+    /// The same database through a pool whose sessions also run this statement.
+    pub(super) fn with_session(&self, statement: &str) -> Self {
+        let options = (*self.pool.connect_options()).clone();
+        Self {
+            pool: Self::pool_with(options, POOL, &[SESSION, statement]),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn direct_pool(options: MySqlConnectOptions) -> MySqlPool {
         Self::pool_with(options, POOL, &[SESSION, BEFORE_MYSQL_SCRIPTS])
     }
 
-    fn pool_with(
-        options: MySqlConnectOptions,
-        connections: u32,
-        settings: &'static [&str],
-    ) -> MySqlPool {
+    fn pool_with(options: MySqlConnectOptions, connections: u32, settings: &[&str]) -> MySqlPool {
+        let settings = settings.join("; ");
         MySqlPoolOptions::new()
             .max_connections(connections)
             .after_connect(move |connection, _| {
-                let sql = sqlx::raw_sql(AssertSqlSafe(settings.join("; ")));
+                let sql = sqlx::raw_sql(AssertSqlSafe(settings.clone()));
                 Box::pin(async move { sql.execute(connection).await.map(|_| ()) })
             })
             .connect_lazy_with(options)

@@ -321,9 +321,16 @@ async fn generated_code_wakes_the_relay_of_its_table(db: Db) {
 
 #[test]
 fn the_generators_statements_are_those_of_the_library() {
+    let fragments = read("outbox/src/store/mysql/sql/fragments.sql");
+    let (_, fragment) = fragments
+        .split_once("-- name: has_snapshot_isolation\n")
+        .expect("the fragment exists");
+    let fragment = fragment.lines().find_map(|line| line.strip_suffix(';'));
     let blocks = |path: String| {
         // Generated publishers write only pending rows.
-        let text = read(path).replace("<<state>>", "'pending', NULL");
+        let text = read(path)
+            .replace("<<state>>", "'pending', NULL")
+            .replace("{{has_snapshot_isolation}}", fragment.expect("it ends"));
         let blocks = text.split("-- name: ").skip(1);
         Vec::from_iter(blocks.map(|block| {
             Vec::from_iter(block.trim().lines().filter(|line| !line.starts_with("--"))).join("\n")

@@ -159,7 +159,7 @@ impl Amending<'_, '_> {
             (None, Target::Id(id)) => *id,
             (None, Target::DedupKey { .. }) => return Ok((Vec::new(), true)),
         };
-        let copies = self.copies(message, has_copy).await?;
+        let copies = self.copies(message, has_copy, target).await?;
         let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
         Ok((copies, is_whole))
     }
@@ -181,10 +181,16 @@ impl Amending<'_, '_> {
     }
 
     /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.
-    async fn copies(&mut self, message: Uuid, has_copy: bool) -> Result<Vec<Locked>, Error> {
+    async fn copies(
+        &mut self,
+        message: Uuid,
+        has_copy: bool,
+        target: &Target,
+    ) -> Result<Vec<Locked>, Error> {
         let statements = self.outbox.by_text();
         let dialect = self.on.dialect();
-        let asked = json!([self.on.id(message)]);
+        let has_dedup_key = matches!(target, Target::DedupKey { .. });
+        let asked = json!([self.on.id(message), u8::from(has_dedup_key)]);
         let copies = self
             .rows(statements.find_copies.of(dialect), &asked)
             .await?;

@@ -3,6 +3,11 @@
 //! A statement that locks an entry of the index `dedup`, or that runs into one, also locks the gap before it. Messages without a key are
 //! in that index too, and the table is nearly empty, so the gap can cover several topics. Therefore a key is looked up without a lock, and
 //! a row that is found is locked by its id. The lookup misses rows that are newer than the snapshot, so the index still decides races.
+//!
+//! At REPEATABLE READ, a read without a lock starts the transaction's snapshot. With `innodb_snapshot_isolation`, MariaDB then fails the
+//! transaction as soon as it locks a row that has changed since, including a row of the application. An application that never read anything
+//! would get errors only because it uses a dedup key. So there the lookup finds nothing, and the statement that checks the INSERT's outcome
+//! locks. A new key still blocks nobody. The price is that a taken key locks gaps, which READ COMMITTED avoids.
 
 use serde_json::{Value, json};
 

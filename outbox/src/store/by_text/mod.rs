@@ -57,10 +57,15 @@ const MYSQL: &str = include_str!("sql/mysql.sql");
 const POSTGRES: &str = include_str!("sql/postgres.sql");
 const SQLITE: &str = include_str!("sql/sqlite.sql");
 
+fn for_mysql(table: &Table, sql: &str) -> Arc<str> {
+    let sql = expand(sql, Dialect::Mysql);
+    table.render_in_backticks(&sql).into()
+}
+
 impl Worded {
     fn new(table: &Table, mysql: &str, postgres: &str, sqlite: &str) -> Self {
         Self {
-            mysql: table.render_in_backticks(mysql).into(),
+            mysql: for_mysql(table, mysql),
             postgres: table.render(postgres, "public").into(),
             sqlite: table.render(sqlite, "main").into(),
         }
@@ -115,7 +120,7 @@ macro_rules! statements {
                         block_of!(POSTGRES, $name),
                         block_of!(SQLITE, $name),
                     ),)+
-                    $($(#[$own_when])* $own: table.render_in_backticks(block_of!(MYSQL, $own)).into(),)+
+                    $($(#[$own_when])* $own: for_mysql(table, block_of!(MYSQL, $own)),)+
                     $($pg: table.render(block_of!(POSTGRES, $pg), "public").into(),)+
                 }
                 .of(settings)

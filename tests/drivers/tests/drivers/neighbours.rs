@@ -68,6 +68,9 @@ async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
     db.publish(&keyed).await;
     let connect = || MysqlConnection::establish(&db.url()).expect("connects");
     let (mut first, mut second) = (connect(), connect());
+    first
+        .batch_execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
+        .expect("is set");
     second
         .batch_execute("SET innodb_lock_wait_timeout = 1")
         .expect("is set");
@@ -79,5 +82,37 @@ async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
             })
         })
         .expect("does not wait");
+    db.remove().await;
+}
+
+/// MySQL skips the setting, and never fails such an UPDATE.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_publish_of_another_driver_starts_no_snapshot_on_mariadb() {
+    const SELL: &str = "UPDATE stock SET sold = sold + 1";
+    let (db, task) = (Db::mariadb().await, Task::named("keyed"));
+    db.execute("CREATE TABLE orders (id INT); CREATE TABLE stock AS SELECT 0 AS sold")
+        .await;
+    let connect = || MysqlConnection::establish(&db.url()).expect("connects");
+    let (mut request, mut other) = (connect(), connect());
+    request
+        .batch_execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */")
+        .expect("is set");
+    let keyed = task.publication().dedup_key("é🦀");
+    for (publication, is_duplicate) in [
+        (task.publication(), false),
+        (keyed.clone(), false),
+        (keyed, true),
+    ] {
+        request
+            .transaction(|tx| {
+                tx.batch_execute("INSERT INTO orders VALUES (1)")?;
+                assert_eq!(publication.publish_sync(tx)?.is_duplicate(), is_duplicate);
+                other.batch_execute(SELL)?;
+                Ok::<_, Box<dyn std::error::Error>>(tx.batch_execute(SELL)?)
+            })
+            .expect("commits");
+    }
+    assert_eq!(db.count("1 = 1").await, 2);
     db.remove().await;
 }

@@ -10,7 +10,7 @@ use outbox_tests::{
 };
 use uuid::Uuid;
 
-use crate::support::drained;
+use crate::support::{drained, unless_snapshot_is_stale};
 
 on_every_database! {
     all: [
@@ -182,17 +182,24 @@ async fn headers_that_a_handler_passes_on_do_not_change_the_identity(db: Db) {
 async fn a_cancel_finds_copies_that_are_newer_than_its_snapshot(db: Db) {
     subscribe(&db).await;
     let published = db.publish(&Task::named("one")).await;
-    let mut tx = db.begin().await;
-    tx.execute("SELECT count(*) FROM outbox").await;
+    let mut transactions = [db.begin().await, db.begin().await];
+    for tx in &mut transactions {
+        tx.execute("SELECT count(*) FROM outbox").await;
+    }
     publish(&db, &Task::named("newer").publication().dedup_key("k")).await;
     fan_out(&db).await;
-    for message in [
+    let messages = [
         MessageRef::from(&published),
         MessageRef::dedup_key::<Task>("k"),
-    ] {
-        let outcome = db.outbox().cancel(message, &mut tx).await;
-        assert_eq!(outcome.expect("answers"), Cancellation::Cancelled);
+    ];
+    for (message, mut tx) in messages.into_iter().zip(transactions) {
+        let outcome = db.outbox().cancel(message.clone(), &mut tx).await;
+        tx.commit().await;
+        let outcome = match unless_snapshot_is_stale(&db, outcome).await {
+            Some(outcome) => outcome,
+            None => cancel(&db, message).await,
+        };
+        assert_eq!(outcome, Cancellation::Cancelled);
     }
-    tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 0);
 }

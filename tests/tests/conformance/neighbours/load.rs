@@ -175,7 +175,7 @@ async fn no_transaction_of_the_application_fails(db: Db) {
             tokio::time::sleep(millis(200)).await;
         }
     };
-    let requests = db.another_pool(4).await;
+    let requests = super::with_advised_isolation(db.another_pool(4).await).await;
     let clients = (1..=CLIENTS).map(|account| client(&requests, account, rounds));
     tokio::join!(join_all(clients), operator);
 

@@ -4,4 +4,15 @@ mod load;
 mod logical_replica;
 mod mysql_locks;
 mod mysql_settings;
+mod mysql_snapshots;
 mod sqlite;
+
+use outbox_tests::Db;
+
+/// Follows the manual, which advises READ COMMITTED where MariaDB has snapshot isolation.
+async fn with_advised_isolation(db: Db) -> Db {
+    match db.has_snapshot_isolation().await {
+        true => db.with_session("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"),
+        false => db,
+    }
+}

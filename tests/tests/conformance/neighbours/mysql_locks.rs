@@ -9,13 +9,15 @@ use outbox_tests::{
 };
 use sqlx::AssertSqlSafe;
 
+use super::with_advised_isolation;
 use crate::support::{drained, rows_at};
 
 on_every_database! {
-    mariadb: [
-        a_duplicate_blocks_no_other_publisher,
-        a_new_key_that_is_repeated_blocks_no_other_publisher,
-        changing_a_message_by_its_key_blocks_no_other_publisher,
+    snapshots: [
+        a_new_key_blocks_no_other_publisher,
+        a_duplicate_blocks_other_publishers_only_with_snapshot_isolation,
+        a_new_key_that_is_repeated_blocks_others_only_with_snapshot_isolation,
+        changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolation,
         a_duplicate_does_not_deadlock_with_a_plain_publisher,
         relays_skip_the_message_that_a_duplicate_has_found,
         a_duplicate_that_waits_for_the_first_publisher_then_sees_its_changes,
@@ -26,6 +28,11 @@ on_every_database! {
 }
 
 const LEVELS: [&str; 2] = ["REPEATABLE READ", "READ COMMITTED"];
+
+/// Whether a key that is already taken blocks other publishers. With snapshot isolation, the publisher cannot look it up first.
+async fn taken_key_blocks(db: &Db, level: &str) -> bool {
+    level == LEVELS[0] && db.has_snapshot_isolation().await
+}
 
 async fn begin_at(db: &Db, level: &str) -> Tx {
     let mut tx = db.begin().await;
@@ -74,33 +81,43 @@ async fn commit_key(db: &Db, key: &str) {
     tx.commit().await;
 }
 
-async fn a_duplicate_blocks_no_other_publisher(db: Db) {
+async fn a_new_key_blocks_no_other_publisher(db: Db) {
+    // Each key is lower than the earlier ones, so the gap before it is where messages without a key go.
+    for (level, key) in [(LEVELS[0], "c"), (LEVELS[1], "b"), ("SERIALIZABLE", "a")] {
+        let mut tx = begin_at(&db, level).await;
+        assert_eq!(publish(&db, key, &mut tx).await, Fate::New);
+        assert!(!blocks_others(&db).await, "{level}");
+        tx.commit().await;
+    }
+}
+
+async fn a_duplicate_blocks_other_publishers_only_with_snapshot_isolation(db: Db) {
     commit_key(&db, "ké🦀").await;
     for level in LEVELS {
         let mut tx = begin_at(&db, level).await;
         assert_ne!(publish(&db, "ké🦀", &mut tx).await, Fate::New);
-        assert!(!blocks_others(&db).await, "{level}");
+        let blocks = taken_key_blocks(&db, level).await;
+        assert_eq!(blocks_others(&db).await, blocks, "{level}");
         tx.commit().await;
     }
 }
 
-async fn a_new_key_that_is_repeated_blocks_no_other_publisher(db: Db) {
+async fn a_new_key_that_is_repeated_blocks_others_only_with_snapshot_isolation(db: Db) {
     let task = Task::named("keyed");
-    // Each key is lower than the earlier ones, so the gap before it is where messages without a key go.
-    for (level, key) in [(LEVELS[0], "c"), (LEVELS[1], "b"), ("SERIALIZABLE", "a")] {
+    for (level, key) in LEVELS.into_iter().zip(["b", "a"]) {
         let mut tx = begin_at(&db, level).await;
-        let repeats = if level == "SERIALIZABLE" { 1 } else { 3 };
-        let keyed = vec![task.publication().dedup_key(key); repeats];
+        let keyed = vec![task.publication().dedup_key(key); 3];
         let published = db.outbox().publish_all(keyed, &mut tx).await;
         let published = published.expect("publishes");
         assert!(!published[0].is_duplicate());
         assert!(published[1..].iter().all(|it| it.is_duplicate()));
-        assert!(!blocks_others(&db).await, "{level}");
+        let blocks = taken_key_blocks(&db, level).await;
+        assert_eq!(blocks_others(&db).await, blocks, "{level}");
         tx.commit().await;
     }
 }
 
-async fn changing_a_message_by_its_key_blocks_no_other_publisher(db: Db) {
+async fn changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolation(db: Db) {
     let (outbox, task) = (db.outbox(), Task::named("newer"));
     commit_key(&db, "key").await;
     let by_key = || MessageRef::dedup_key::<Task>("key");
@@ -108,12 +125,13 @@ async fn changing_a_message_by_its_key_blocks_no_other_publisher(db: Db) {
         let mut tx = begin_at(&db, level).await;
         let replaced = task.publication().dedup_key("key").replace(&mut tx).await;
         assert!(matches!(replaced, Ok(outbox::Replacement::Replaced { .. })));
-        assert!(!blocks_others(&db).await, "replacing at {level}");
+        let blocks = taken_key_blocks(&db, level).await;
+        assert_eq!(blocks_others(&db).await, blocks, "replacing at {level}");
         let moved = outbox.reschedule(by_key(), HARDLY_EVER, &mut tx).await;
         assert_eq!(moved.expect("reschedules"), Rescheduling::Rescheduled);
         let cancelled = outbox.cancel(by_key(), &mut tx).await;
         assert_eq!(cancelled.expect("cancels"), Cancellation::Cancelled);
-        assert!(!blocks_others(&db).await, "cancelling at {level}");
+        assert_eq!(blocks_others(&db).await, blocks, "cancelling at {level}");
         tx.rollback().await;
     }
 }
@@ -125,6 +143,7 @@ async fn a_duplicate_does_not_deadlock_with_a_plain_publisher(db: Db) {
     )
     .await;
     commit_key(&db, "key").await;
+    let db = with_advised_isolation(db).await;
     let (mut keyed, mut plain) = (db.begin().await, db.begin().await);
     publish(&db, "key", &mut keyed).await;
     plain.execute(PAY).await;
@@ -189,12 +208,15 @@ async fn a_fan_out_of_a_duplicate_does_not_wait_for_the_subscribers_handler(db: 
 
 /// The two limits that the manual states beside its example of dedup keys.
 async fn a_freed_key_and_a_lost_race_block_other_publishers(db: Db) {
-    let mut older = begin_at(&db, LEVELS[0]).await;
-    older.scalar("SELECT count(*) FROM outbox").await;
+    let mut loser = begin_at(&db, LEVELS[0]).await;
+    // With snapshot isolation, a race that is lost after a read is an error; see `dedup_races`.
+    if !db.has_snapshot_isolation().await {
+        loser.scalar("SELECT count(*) FROM outbox").await;
+    }
     commit_key(&db, "raced").await;
-    assert_ne!(publish(&db, "raced", &mut older).await, Fate::New);
+    assert_ne!(publish(&db, "raced", &mut loser).await, Fate::New);
     assert!(blocks_others(&db).await);
-    older.rollback().await;
+    loser.rollback().await;
 
     // An open snapshot keeps the server from purging the deleted row.
     let mut dump = begin_at(&db, LEVELS[0]).await;

@@ -9,11 +9,13 @@ use outbox_tests::{
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
+use crate::support::unless_snapshot_is_stale;
+
 on_every_database! {
     all: [],
     servers: [a_dedup_race_is_decided_by_the_first_transactions_outcome, two_dedup_keys_in_opposite_order_do_not_hang],
     postgres: [a_lost_race_is_retryable_at_repeatable_read],
-    mariadb: [
+    snapshots: [
         a_duplicate_is_reported_at_repeatable_read,
         publishing_with_an_own_id_locks_no_gap,
         an_id_is_a_duplicate_while_its_message_is_fanned_out,
@@ -71,10 +73,12 @@ async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     let id = published.expect("publishes").id;
     first.commit().await;
 
-    let again = publication.publish(&mut later).await.expect("publishes");
+    let again = publication.publish(&mut later).await;
     later.commit().await;
-    let state = outbox::MessageState::Pending;
-    assert_eq!(again.fate, Fate::Duplicate { id, state });
+    if let Some(again) = unless_snapshot_is_stale(&db, again).await {
+        let state = outbox::MessageState::Pending;
+        assert_eq!(again.fate, Fate::Duplicate { id, state });
+    }
     assert_eq!(db.count("dedup_key = 'once'").await, 1);
 }
 
@@ -125,8 +129,11 @@ async fn an_id_is_a_duplicate_while_its_message_is_fanned_out(db: Db) {
     fan_out.commit().await;
 
     let again = within(LONG, again).await.expect("the task ends");
-    let state = outbox::MessageState::Pending;
-    assert_eq!(again.expect("answers").fate, Fate::Duplicate { id, state });
+    // The search for the id has started a snapshot.
+    if let Some(again) = unless_snapshot_is_stale(&db, again).await {
+        let state = outbox::MessageState::Pending;
+        assert_eq!(again.fate, Fate::Duplicate { id, state });
+    }
     assert_eq!(db.count("subscriber = ''").await, 0);
 }
 
@@ -137,8 +144,12 @@ async fn an_id_that_was_freed_after_the_snapshot_can_be_published_again(db: Db) 
     let mut later = db.begin().await;
     assert_eq!(later.scalar("SELECT count(*) FROM outbox").await, 1);
     db.execute("DELETE FROM outbox").await;
-    let again = publication.publish(&mut later).await.expect("publishes");
+    let again = publication.clone().publish(&mut later).await;
     later.commit().await;
+    let again = match unless_snapshot_is_stale(&db, again).await {
+        Some(again) => again,
+        None => db.publish(&publication).await,
+    };
     assert_eq!(again.fate, Fate::New);
     assert_eq!(db.count("1 = 1").await, 1);
 }

@@ -29,11 +29,13 @@ ORDER BY message.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: written
--- Binds `[[id, token], ...]`. The token distinguishes the inserted rows from existing rows that conflicted with them.
-SELECT LOWER(HEX(o.id)) AS answer
+-- Binds `[[id, token], ...]`. The token distinguishes the inserted rows from existing rows that conflicted with them. With snapshot
+-- isolation, the read locks, so that it starts no snapshot. See `dedup_keys.rs`.
+SELECT LOWER(HEX(UNHEX(listed.id))) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
-STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-WHERE o.fencing_token = UNHEX(listed.fencing_token);
+WHERE UNHEX(listed.fencing_token) = IF({{has_snapshot_isolation}},
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id) LOCK IN SHARE MODE),
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id)));
 
 -- name: untoken
 -- Binds `[[id, token], ...]`.
@@ -60,7 +62,8 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id);
 
 -- name: seen_by_key
--- Binds `[[topic, dedup_key, subscriber], ...]`. Takes no locks. At SERIALIZABLE every read locks, so there it reads nothing.
+-- Binds `[[topic, dedup_key, subscriber], ...]`. Takes no locks. It reads nothing at SERIALIZABLE, where every read locks, and
+-- where it would start a snapshot that can make the transaction fail.
 SELECT LOWER(HEX(o.id)) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
@@ -68,7 +71,8 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
     ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
     AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
     AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
-WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE';
+WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE'
+    AND NOT (/*M! @@tx_isolation = 'REPEATABLE-READ' AND */ {{has_snapshot_isolation}});
 
 -- name: lock_seen
 -- Binds `[id, ...]`, and answers like `existing`. A shared lock would deadlock two transactions that go on to change the row.
@@ -117,11 +121,13 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_copies
--- Binds `[published id]`. Only the outer query locks, because a locking read of the index `copies` could lock the gap into which all
--- publishers insert. The LIMIT keeps the server from merging the two queries.
+-- Binds `[published id, 1 if the call has a dedup key]`. Only the outer query locks, because a locking read of the index `copies` could
+-- lock the gap into which all publishers insert. The LIMIT keeps the server from merging the two queries. With snapshot isolation, a call
+-- with a dedup key reads nothing here, and continues with `find_new_copies`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
-FROM (SELECT copy.id FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
-    STRAIGHT_JOIN `outbox` AS copy FORCE INDEX (copies) ON copy.message_id = UNHEX(asked.id) LIMIT 1000000) AS seen
+FROM (SELECT copy.id FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', has_dedup_key INT PATH '$[1]')) AS asked
+    STRAIGHT_JOIN `outbox` AS copy FORCE INDEX (copies) ON copy.message_id = UNHEX(asked.id)
+    WHERE NOT (asked.has_dedup_key AND {{has_snapshot_isolation}}) LIMIT 1000000) AS seen
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = seen.id
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 

@@ -189,3 +189,11 @@ CONVERT(CONVERT(<<1>> USING utf8mb4) USING ascii) COLLATE ascii_bin;
 -- name: micros
 -- Converts a time to microseconds since 1970.
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', <<1>>);
+
+-- name: has_snapshot_isolation
+-- Whether the session has MariaDB's `innodb_snapshot_isolation` on.
+--
+-- A statement that names an unknown setting fails, and `information_schema` takes longer to answer than a publish. So the version decides:
+-- the setting exists in 10.11 since 10.11.8, and in every release since 11.4.2. A conditional comment has no upper limit, so from 11.0 on
+-- the second comment turns the first name into the size of a key cache that does not exist, which is 0.
+(FALSE /*M!101108 OR @@innodb_snapshot_isolation */ /*M!110000 .key_buffer_size */ /*M!110402 OR @@innodb_snapshot_isolation */);

@@ -84,9 +84,11 @@ ORDER BY message.n;
 
 -- name: written
 -- The affected-row count does not distinguish inserted rows from conflicting ones. So inserted rows carry a temporary token, which
--- `untoken` removes.
-SELECT o.id FROM {{rows_by_id(?, listed)}}
-WHERE o.fencing_token = ?;
+-- `untoken` removes. With snapshot isolation, the read locks, so that it starts no snapshot. See `by_text/dedup_keys.rs`.
+SELECT UNHEX(listed.id) FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+WHERE ? = IF({{has_snapshot_isolation}},
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id) LOCK IN SHARE MODE),
+    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id)));
 
 -- name: untoken
 UPDATE {{rows_by_id(?, listed)}}
