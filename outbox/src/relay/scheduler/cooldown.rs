@@ -15,6 +15,9 @@ const BUSY_MARGIN: Duration = Duration::from_millis(11);
 const CLAIM_COOLDOWN: Duration = Duration::from_millis(4);
 
 /// A probe's cost grows with the routes. So the cooldown is `CLAIM_COOLDOWN` for every 16 of them, and at most six times that.
+///
+/// A longer cooldown also makes the next probe more likely to find a message. So a relay without a listener stays awake at lower rates,
+/// where it costs more than one that sleeps until its next poll, and delivers within milliseconds.
 pub(crate) fn claim_cooldown(routes: usize) -> Duration {
     CLAIM_COOLDOWN.mul_f64((routes as f64 / 16.0).clamp(1.0, 6.0))
 }
