@@ -16,6 +16,25 @@ use uuid::Uuid;
 use super::{Claimed, DbTime, GroupClaim, GroupRows, row::Columns};
 use crate::row::{lane::LaneKey, route::Queue};
 
+/// Says which relays should acquire a released lane. They see that from its last holder, whom the lane's row keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Release {
+    /// While the last holder has other lanes, this one is meant for a relay that has too few.
+    Surplus,
+    /// Any relay should acquire the lane at once. It looks like one that has never had a holder.
+    Abandoned,
+}
+
+impl Release {
+    /// The lane's `holder` after this relay has released it.
+    pub(super) fn last_holder(self, relay: Uuid) -> Uuid {
+        match self {
+            Self::Surplus => relay,
+            Self::Abandoned => Uuid::nil(),
+        }
+    }
+}
+
 /// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
 pub(crate) trait Lanes: Send {
@@ -50,8 +69,14 @@ pub(crate) trait Lanes: Send {
     ) -> Result<Vec<usize>, sqlx::Error>;
 
     /// Releases these lanes, so that other relays can take them.
-    async fn release_lanes(&mut self, relay: Uuid, lanes: &[LaneId<'_>])
-    -> Result<(), sqlx::Error>;
+    ///
+    /// The hold ends in 1970 rather than now, so that a lane stays free if the clock is set back.
+    async fn release_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[LaneId<'_>],
+        release: Release,
+    ) -> Result<(), sqlx::Error>;
 
     /// [`release_lanes`](Self::release_lanes) for one queue.
     async fn leave_lanes(
@@ -61,7 +86,7 @@ pub(crate) trait Lanes: Send {
         lanes: &[usize],
     ) -> Result<(), sqlx::Error> {
         let lanes: Vec<_> = lanes.iter().map(|lane| (queue, *lane)).collect();
-        self.release_lanes(relay, &lanes).await
+        self.release_lanes(relay, &lanes, Release::Surplus).await
     }
 
     /// Restores lanes: returns the rows that earlier claims left in each lane and in its keys' queues to their positions in the order.

@@ -130,7 +130,7 @@ pub(crate) use self::{
     group_claim::{GroupClaim, GroupMember, GroupRows},
     lanes::{
         BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Restored, Restorer, Scan, Snapshot,
+        OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
     },
     listed::ListedClaims,
     migrate::{Version, check_format, check_history, compatible},

@@ -25,8 +25,8 @@ use crate::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
         KeptLane, LaneId, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
         ListenerFactory, MigrationScript, MissingPrivileges, OrderedClaim, OrderedFanOut,
-        OrderedRow, Probe, Reclaimed, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
-        Settlement, Settles, Store, Uses, Version, Watermark,
+        OrderedRow, Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus,
+        Session, Settlement, Settles, Store, Uses, Version, Watermark,
     },
 };
 
@@ -276,8 +276,9 @@ impl Lanes for RiggedSession {
         &mut self,
         relay: Uuid,
         lanes: &[LaneId<'_>],
+        release: Release,
     ) -> Result<(), sqlx::Error> {
-        self.session.release_lanes(relay, lanes).await
+        self.session.release_lanes(relay, lanes, release).await
     }
 
     async fn restore_lanes(

@@ -273,7 +273,7 @@ impl Claimer<'_> {
                     .admission
                     .peers
                     .step_back(found.route())
-                    .waits()
+                    .waits(Instant::now())
                     .is_some();
             if self.run.mode == Mode::Serve || !is_unavailable || self.run.awaits_trial(served) {
                 self.held_back.push(found.route());

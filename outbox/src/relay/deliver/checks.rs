@@ -59,14 +59,15 @@ impl Leased {
             due_at: row.due_at,
             claimed_at: row.claimed_at,
         };
-        if !deliveries.peers.step_back(self.route).admits(candidate) {
+        let step_back = || deliveries.peers.step_back(self.route);
+        if !step_back().admits(candidate, Instant::now()) {
             deliveries.peers.review_soon();
             deliveries.wake.asked();
-            // A release would stop the whole lane until all of its calls have ended, and a retry's key is blocked anyway.
-            let is_ordered_retry = matches!(candidate.subject, Subject::Key(_))
-                && row.attempts > 1
+            // A release would stop the whole lane until all of its calls have ended. A message that has failed blocks its key anyway.
+            let only_key_waits = matches!(candidate.subject, Subject::Key(_))
+                && (row.attempts > 1 || step_back().has_failed(row.id))
                 && self.crashes == 0;
-            return Err(match is_ordered_retry {
+            return Err(match only_key_waits {
                 true => Verdict::Postpone {
                     delay: FIRST_WAIT,
                     why: String::new(),

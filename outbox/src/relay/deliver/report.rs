@@ -2,6 +2,7 @@
 
 use std::{any::Any, sync::Arc, time::Duration};
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
@@ -63,7 +64,7 @@ impl Reporter {
             AttemptEnd::Succeeded => self
                 .peers
                 .step_back(settlement.route)
-                .succeeded(settlement.lease.message),
+                .succeeded(settlement.lease.message, Instant::now()),
             AttemptEnd::Failed(failure) | AttemptEnd::Undecided(failure) => {
                 self.report_failure(settlement, failure, number);
             }
@@ -89,13 +90,16 @@ impl Reporter {
             }
         };
         let served = &self.run.setup.served[settlement.route];
-        self.peers.step_back(settlement.route).failed(FailedCall {
+        let call = FailedCall {
             message: id,
             subject: settlement.key.map_or(Subject::Message(id), Subject::Key),
             version: served.version,
             attempts_left: served.retry.max_attempts.saturating_sub(number),
             outage,
-        });
+        };
+        self.peers
+            .step_back(settlement.route)
+            .failed(call, Instant::now());
         self.peers.review_soon();
     }
 

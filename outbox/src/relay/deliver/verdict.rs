@@ -84,7 +84,11 @@ impl Deliveries {
             left.min(served.max_unavailable)
         });
         let is_for_all = |left: &Duration| {
-            *left > FIRST_WAIT && self.peers.step_back(leased.route).may_make_all_wait()
+            *left > FIRST_WAIT
+                && self
+                    .peers
+                    .step_back(leased.route)
+                    .may_make_all_wait(Instant::now())
         };
         let delay = match left.filter(is_for_all) {
             Some(left) => {
@@ -218,7 +222,11 @@ impl Leased {
     }
 
     fn has_stepped_back(&self) -> bool {
-        self.deliveries.peers.step_back(self.route).reason() == Some(Reason::Failures)
+        self.deliveries
+            .peers
+            .step_back(self.route)
+            .reason(Instant::now())
+            == Some(Reason::Failures)
     }
 
     fn retry(&self) -> &Retry {

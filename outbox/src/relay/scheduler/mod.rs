@@ -19,7 +19,6 @@ pub(super) mod lane_quota;
 pub(super) mod limits;
 pub(super) mod memory;
 pub(super) mod merge_depth;
-mod offers;
 pub(super) mod round_robin;
 pub(super) mod shifts;
 pub(super) mod slots;

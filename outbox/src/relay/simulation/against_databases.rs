@@ -19,8 +19,8 @@ use crate::{
         route::{Queue, Route, Variant},
     },
     store::{
-        self, Claim, Claimed, FanOut, KeptLane, LeaseId, OrderedClaim, OrderedFanOut, Restored,
-        Restorer, Scan, Session, Settlement, Store, Verdict, Watermark,
+        self, Claim, Claimed, FanOut, KeptLane, LeaseId, OrderedClaim, OrderedFanOut, Release,
+        Restored, Restorer, Scan, Session, Settlement, Store, Verdict, Watermark,
         memory::{MemoryStore, Table},
     },
 };
@@ -193,13 +193,18 @@ impl Script {
             }
             (3, _) => {
                 if one_in(3) {
-                    session.leave_lanes(self.relay, queue, &[lane]).await?;
+                    let release = pick(&[Release::Surplus, Release::Abandoned]);
+                    session
+                        .release_lanes(self.relay, &[(queue, lane)], release)
+                        .await?;
                 }
                 let other = Uuid::new_v4();
+                let watched = [(queue, [None; LANES])];
+                let surplus = session.lane_overview(other, &watched, true).await?[0].surplus;
                 let taken = session.take_lanes(other, queue, &[lane], HOUR).await?;
                 session.leave_lanes(other, queue, &[lane]).await?;
                 format!(
-                    "another relay takes {taken:?}, kept {:?}",
+                    "another relay sees {surplus:?}, takes {taken:?}, kept {:?}",
                     session
                         .keep_lanes(self.relay, &[KeptLane { queue, lane, token }], HOUR)
                         .await?

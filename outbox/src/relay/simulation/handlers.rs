@@ -140,8 +140,7 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
             );
             for topic in [PLAIN, ORDERED] {
                 let good = fleet.publish(topic, &neighbour, Kind::Healthy, Duration::ZERO);
-                let bound = millis(if topic == PLAIN { 2_500 } else { 12_000 });
-                fleet.within(bound, |it| {
+                fleet.within(millis(if topic == PLAIN { 2_500 } else { 4_000 }), |it| {
                     locked(&it.checker)
                         .waiting()
                         .all(|(number, _)| number != good)

@@ -4,6 +4,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::sync::Semaphore;
 
+use tokio::time::Instant;
+
 use super::{context::RunContext, in_flight::InFlight, peers::Peers, permits::ClaimPermits};
 use crate::relay::{
     scheduler::{
@@ -74,7 +76,7 @@ impl Admission {
         let limit = match is_ordered || self.budgets[route].has_room() {
             true => served
                 .claim_limit()
-                .min(self.peers.step_back(route).claim_limit()),
+                .min(self.peers.step_back(route).claim_limit(Instant::now())),
             false => 0,
         };
         let waiting = limiter.waiting();
@@ -105,6 +107,6 @@ impl Admission {
     pub(crate) fn refilled(&self, route: usize) -> Option<Duration> {
         self.setup.served[route]
             .refilled()
-            .max(self.peers.step_back(route).waits())
+            .max(self.peers.step_back(route).waits(Instant::now()))
     }
 }

@@ -137,19 +137,20 @@ impl Peers {
 
     pub(crate) fn report_on(&self, route: usize) -> RouteReport {
         let step_back = self.step_back(route);
+        let now = Instant::now();
         let can_answer = route < self.run.setup.routes.len()
             && self.is_listening.load(Relaxed)
             && !self.cannot_fan_out.load(Relaxed);
         let part = if self.run.stop.is_cancelled() {
             Participation::Stopping
-        } else if step_back.is_away() {
+        } else if step_back.is_away(now) {
             Participation::SteppedBack
-        } else if can_answer && step_back.leaves_work_for().is_none() {
+        } else if can_answer && step_back.leaves_work_for(now).is_none() {
             Participation::TakingShifts
         } else {
             Participation::Serving
         };
-        step_back.report(part)
+        step_back.report(part, now)
     }
 
     /// Returns the other relays. Reads the register unless that was done within `max_age`.

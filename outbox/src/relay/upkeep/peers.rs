@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -76,7 +76,7 @@ impl Reviewer<'_> {
         } else if peers
             .workloads
             .iter()
-            .any(|it| locked(&it.step_back).watches_peers())
+            .any(|it| locked(&it.step_back).watches_peers(Instant::now()))
         {
             REVIEW_INTERVAL
         } else if is_listening && !self.run.setup.routes.is_empty() {
@@ -98,8 +98,9 @@ impl Reviewer<'_> {
         for (workload, was_away) in self.peers.workloads.iter().zip(&mut self.away) {
             let (reason, is_away) = {
                 let mut step_back = locked(&workload.step_back);
-                step_back.update();
-                (step_back.reason(), step_back.is_away())
+                let now = Instant::now();
+                step_back.update(now);
+                (step_back.reason(now), step_back.is_away(now))
             };
             let result = match reason {
                 None => Ok(()),

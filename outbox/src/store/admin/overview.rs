@@ -24,7 +24,7 @@ pub(crate) struct LaneOverview {
     /// The lanes that other relays hold.
     pub(crate) taken: LaneSet,
     /// The free lanes whose last holder still holds others, and has therefore released them as surplus.
-    pub(crate) offered: LaneSet,
+    pub(crate) surplus: LaneSet,
     /// The relay's lanes in which an unwritten row is waiting.
     pub(crate) unwritten: LaneSet,
     /// There may be other rows that concern the relay: written rows in its lanes, or rows without a lane.
@@ -68,7 +68,7 @@ impl Executor<'_> {
             Ok(LaneOverview {
                 has_subscribers: row.flag(0)?,
                 taken: lanes(1)?,
-                offered: lanes(2)?,
+                surplus: lanes(2)?,
                 unwritten: lanes(3)?,
                 needs_probe: row.flag(4)?,
                 needs_listing: row.flag(5)?,

@@ -13,8 +13,8 @@ use crate::{
     row::{lane::LANES, route::Queue},
     store::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneOverview,
-        LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Restored, Restorer, Snapshot,
-        WatchedQueue, claim::BytesLeft,
+        LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Release, Restored, Restorer,
+        Snapshot, WatchedQueue, claim::BytesLeft,
     },
 };
 
@@ -95,12 +95,12 @@ impl Table {
         let rows = self.of(*queue);
         let is_held = |lane: &LaneRow| lane.held_until > self.now;
         for (&(_, number), lane) in lanes.clone() {
-            let is_offered = !is_held(lane)
+            let is_surplus = !is_held(lane)
                 && lanes
                     .clone()
                     .any(|(_, kept)| kept.holder == lane.holder && is_held(kept));
             overview.taken.0 |= i64::from(is_held(lane) && lane.holder != relay) << number;
-            overview.offered.0 |= i64::from(is_offered) << number;
+            overview.surplus.0 |= i64::from(is_surplus) << number;
             for row in rows
                 .iter()
                 .filter(|row| row.lane == Some(number) && lane.holder == relay)
@@ -283,11 +283,14 @@ impl Lanes for Connected {
         &mut self,
         relay: Uuid,
         lanes: &[LaneId<'_>],
+        release: Release,
     ) -> Result<(), sqlx::Error> {
         self.run(|table| {
             for &(queue, number) in lanes {
-                if table.lane(queue, number).holder == relay {
-                    table.lane(queue, number).held_until = table.now;
+                let lane = table.lane(queue, number);
+                if lane.holder == relay {
+                    lane.held_until = DbTime::default();
+                    lane.holder = release.last_holder(relay);
                 }
             }
             table.notifications.push(Notification::Look);

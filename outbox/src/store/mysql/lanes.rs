@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Prepared, Restored, Restorer, lanes::listed_lanes, micros, retry::retry,
-        row::Columns as _, sql::statements,
+        OrderedRow, Prepared, Release, Restored, Restorer, lanes::listed_lanes, micros,
+        retry::retry, row::Columns as _, sql::statements,
     },
     ended,
     in_order::{self, position},
@@ -28,7 +28,7 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, due, lock, unsorted, spread,
+    holders, take, keep, leave, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, due, lock, unsorted, spread,
 );
 
 #[async_trait]
@@ -76,12 +76,13 @@ impl Lanes for Connected {
         &mut self,
         relay: Uuid,
         lanes: &[LaneId<'_>],
+        release: Release,
     ) -> Result<(), sqlx::Error> {
         let listed = listed_lanes(lanes);
         retry!(
             self.patience,
             "claim",
-            self.try_keep(relay, &listed, Duration::ZERO)
+            self.try_leave(relay, &listed, release)
         )
     }
 
@@ -203,6 +204,17 @@ impl Connected {
         let keep = super::query(&self.outbox.mysql().lanes.keep);
         let keep = keep.bind(lanes).bind(micros(hold)).bind(relay);
         keep.execute(self.connection()).await.map(drop)
+    }
+
+    async fn try_leave(
+        &mut self,
+        relay: Uuid,
+        lanes: &str,
+        release: Release,
+    ) -> Result<(), sqlx::Error> {
+        let leave = super::query(&self.outbox.mysql().lanes.leave).bind(lanes);
+        let leave = leave.bind(release.last_holder(relay)).bind(relay);
+        leave.execute(self.connection()).await.map(drop)
     }
 
     async fn try_claim_in_order(

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Prepared, Restored, Restorer, lanes::positions, micros,
+        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer, lanes::positions, micros,
         row::Columns as _, sql::statements,
     },
     Query,
@@ -80,8 +80,11 @@ impl Lanes for Connected {
         &mut self,
         relay: Uuid,
         lanes: &[LaneId<'_>],
+        release: Release,
     ) -> Result<(), sqlx::Error> {
-        let leave = of_lanes(&self.outbox, &self.outbox.postgres().lanes.leave, lanes).bind(relay);
+        let leave = of_lanes(&self.outbox, &self.outbox.postgres().lanes.leave, lanes)
+            .bind(relay)
+            .bind(release.last_holder(relay));
         let mut statements = vec![leave];
         if self.outbox.settings().wake {
             // Notify listening relays, so that they take the lanes immediately.

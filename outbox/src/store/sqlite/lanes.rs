@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Restored, Restorer,
+        OrderedRow, Release, Restored, Restorer,
         admin::routes::queues_json,
         lanes::{listed_lanes, positions},
         row::Columns as _,
@@ -62,10 +62,12 @@ impl Lanes for Connected {
         &mut self,
         relay: Uuid,
         lanes: &[LaneId<'_>],
+        release: Release,
     ) -> Result<(), sqlx::Error> {
         let query = super::query(&self.outbox.sqlite().lanes.leave)
             .bind(listed_lanes(lanes))
-            .bind(relay.to_string());
+            .bind(relay.to_string())
+            .bind(release.last_holder(relay).to_string());
         self.write(query).await.map(drop)
     }
 

@@ -124,7 +124,11 @@ impl<'r> LaneClaims<'r> {
             is_group_stalled: gate.is_stalled()
                 && self.run.setup.subscribed.is_grouped(served.topic)
                 && !served.availability.is_unavailable()
-                && admission.peers.step_back(route).waits().is_none(),
+                && admission
+                    .peers
+                    .step_back(route)
+                    .waits(Instant::now())
+                    .is_none(),
             rows_in_budget: reserved.rows,
         });
         (limits, reserved)

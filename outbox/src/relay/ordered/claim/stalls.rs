@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, mem::take};
 
+use tokio::time::Instant;
+
 use super::{Claimed, LaneClaims};
 use crate::{
     Error,
@@ -85,10 +87,11 @@ impl LaneClaims<'_> {
                 .find(|it| !ordered.versions.contains(it))
             {
                 self.topics[topic].stalls.confirmed.insert((lane, key));
-                self.admission
-                    .peers
-                    .step_back(ordered.first)
-                    .stalled(lane, version);
+                self.admission.peers.step_back(ordered.first).stalled(
+                    lane,
+                    version,
+                    Instant::now(),
+                );
                 self.admission.peers.review_soon();
                 result = Err(format!(
                     "later messages wait behind one of version {version}, which this relay does not read; deploy a build that reads it, \

@@ -133,7 +133,7 @@ impl GroupClaims {
             let served = claims.served(topic);
             self.is_ready(held, claims, topic)
                 && !matches!(holding.merging, Merging::Suspended(until) if now < until)
-                && claims.admission.peers.step_back(run.setup.ordered[topic].first).claim_limit() == usize::MAX
+                && claims.admission.peers.step_back(run.setup.ordered[topic].first).claim_limit(now) == usize::MAX
                 // One handler's limits must not slow the others down.
                 && (has_one_handler || served.claim_limit() >= SMALLEST_PART)
         });

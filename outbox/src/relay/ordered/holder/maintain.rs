@@ -16,6 +16,7 @@ use crate::{
         task::polling::Step,
     },
     row::lane::LANES,
+    store::Release,
 };
 
 /// How long a statement for many topics is avoided after a timeout. Repeating it before each claim could stop all of them.
@@ -66,7 +67,7 @@ impl LaneHolder<'_> {
                 .copied()
                 .filter(|topic| !readers.is_served(*topic));
             holds
-                .release(connection, &holds.idle_lanes(unserved))
+                .release(connection, &holds.idle_lanes(unserved), Release::Surplus)
                 .await?;
         }
         topics.retain(|topic| self.held.readers.is_served(*topic));

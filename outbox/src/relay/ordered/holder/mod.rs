@@ -209,6 +209,12 @@ impl LaneHolder<'_> {
                 false => std::future::pending().await,
             }
         };
+        let holds = &self.held.holds;
+        let lane_to_release = async {
+            while !holds.has_lane_to_release() {
+                in_flight.left(|| !holds.has_lane_to_release()).await;
+            }
+        };
         match self.round != RoundKind::OutOfTurn && !waits && !is_held_back {
             true => run.activity.idle(Task::HoldingLanes),
             false => run.activity.busy(Task::HoldingLanes),
@@ -225,6 +231,7 @@ impl LaneHolder<'_> {
                 pacing.woken_before = idle_until;
             }
             () = left => {}
+            () = lane_to_release, if !holds.leaving.is_empty() => {}
             // The calls of other outboxes remove no row from this one's in-flight set.
             () = slots.next_end(), if is_held_back && run.setup.one_of_many.is_some() => {}
             () = permits.available(Claimant::Ordered) => {}

@@ -48,7 +48,11 @@ impl LaneHolder<'_> {
         let poll = self.held.holds.poll;
         let is_poll = are_lanes_left
             || (0..topics).any(is_retried)
+            || self.held.holds.has_lane_to_release()
             || self.polled_at.is_none_or(|at| at + poll <= began);
+        if is_poll {
+            self.held.holds.leaving.clear();
+        }
 
         let maintained = Box::pin(self.prepare(is_poll)).await?;
         let mut round = maintained.unwrap_or(Step::Idle(None));

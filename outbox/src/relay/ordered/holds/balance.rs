@@ -3,7 +3,8 @@
 //! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its *quota*, and
 //! relays below their quota acquire those. Other relays wait for a few polls. So a lane normally moves at most twice when a relay joins or leaves.
 //!
-//! A relay also releases the lanes that it *declines* (see `scheduler/step_back.rs`), and acquires those only if no other relay does.
+//! A relay also releases the lanes that it *declines* (see `scheduler/step_back/`), and acquires those only if no other relay does. It
+//! erases its name from them, so that every peer takes them for abandoned, and acquires them at once.
 //!
 //! The topics of an order group follow the choices of its first one, the *leader*, so that one relay holds a lane in all of them.
 
@@ -20,10 +21,13 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        scheduler::{lane_quota::LaneQuota, step_back::StepBack},
+        scheduler::{
+            lane_quota::LaneQuota,
+            step_back::{LaneStance, StepBack},
+        },
     },
     row::{fnv::hash_32, lane::LANES},
-    store::{LaneOverview, Participation},
+    store::{LaneOverview, Participation, Release},
 };
 
 /// How often the relay counts the other relays. It also keeps surplus lanes this long, so that their previous holder is no longer counted.
@@ -42,11 +46,16 @@ pub(in crate::relay::ordered) struct TopicFacts {
 }
 
 impl Holds<'_> {
-    fn declined_lanes(&self, topic: usize, facts: &[TopicFacts]) -> [bool; LANES] {
+    fn stances(&self, topic: usize, facts: &[TopicFacts]) -> [LaneStance; LANES] {
         match facts[topic].calls_handler {
-            true => self.step_back(topic).declined_lanes(),
-            false => [false; LANES],
+            true => self.step_back(topic).lanes(Instant::now()),
+            false => [LaneStance::Wanted; LANES],
         }
+    }
+
+    fn declined_lanes(&self, topic: usize, facts: &[TopicFacts]) -> [bool; LANES] {
+        let stances = self.stances(topic, facts);
+        stances.map(|stance| stance == LaneStance::Declined)
     }
 
     fn step_back(&self, topic: usize) -> MutexGuard<'_, StepBack> {
@@ -72,19 +81,24 @@ impl Holds<'_> {
         facts: &[TopicFacts],
     ) -> Result<(), Error> {
         let mut vacant = Vec::new();
-        let mut offered = Vec::new();
+        let mut surplus = Vec::new();
         for &topic in topics {
-            let declined = self.declined_lanes(topic, facts);
             let overview = facts[topic]
                 .overview
                 .filter(|_| self.run.mode == Mode::Serve);
-            let free = self.topics[topic].free_lanes(overview, declined, self.poll);
+            if let Some(overview) = overview.filter(|_| facts[topic].calls_handler) {
+                let mut step_back = self.step_back(topic);
+                let taken = (0..LANES).filter(|lane| overview.taken.contains(*lane));
+                taken.for_each(|lane| step_back.peer_holds(lane, Instant::now()));
+            }
+            let stances = self.stances(topic, facts);
+            let free = self.topics[topic].free_lanes(overview, stances, self.poll);
             vacant.extend(
                 free.vacant
                     .into_iter()
                     .map(|(lane, why)| ((topic, lane), why)),
             );
-            offered.push((topic, free.offered));
+            surplus.push((topic, free.surplus));
         }
         let wanted: Vec<_> = vacant.iter().map(|(lane, _)| *lane).collect();
         for n in self.take(connection, &wanted).await? {
@@ -99,28 +113,28 @@ impl Holds<'_> {
             };
             holding.keeps_surplus_until = holding.keeps_surplus_until.max(now + kept_for);
             match why {
-                Vacancy::Declined => self.step_back(topic).took_back(lane),
+                Vacancy::Declined => self.step_back(topic).took_back(lane, now),
                 Vacancy::Unwanted if is_apart => holding.follows_from = now + UNALIGNED_FOR,
                 _ => {}
             }
         }
-        self.acquire_quota(connection, offered, facts).await
+        self.acquire_quota(connection, surplus, facts).await
     }
 
-    /// Acquires offered lanes until each topic has its quota, or the lanes of its leader.
+    /// Acquires surplus lanes until each topic has its quota, or the lanes of its leader.
     async fn acquire_quota(
         &mut self,
         connection: &mut Connection,
-        mut offered: Vec<(usize, Vec<usize>)>,
+        mut surplus: Vec<(usize, Vec<usize>)>,
         facts: &[TopicFacts],
     ) -> Result<(), Error> {
-        offered.retain(|(_, lanes)| !lanes.is_empty());
-        if !offered.is_empty() {
+        surplus.retain(|(_, lanes)| !lanes.is_empty());
+        if !surplus.is_empty() {
             self.count_relays(connection, self.poll).await?;
         }
         loop {
             let mut wanted = Vec::new();
-            for (topic, lanes) in &mut offered {
+            for (topic, lanes) in &mut surplus {
                 let holding = &self.topics[*topic];
                 let leader = self.leader(*topic, facts);
                 let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
@@ -219,7 +233,8 @@ impl Holds<'_> {
             .collect();
         // The leaders choose first.
         topics.sort();
-        let mut left = Vec::new();
+        let mut surplus = Vec::new();
+        let mut abandoned = Vec::new();
         for &(leader, topic) in &topics {
             // A leader counts the rows of its followers too.
             let mut in_flight = [0; LANES];
@@ -232,14 +247,14 @@ impl Holds<'_> {
                 }
             }
             let may_release = self.may_release(topic);
+            let declined = self.declined_lanes(topic, facts);
             let idle = match leader {
                 Some(leader) => {
                     let of_leader = self.topics[leader].lanes;
                     self.topics[topic].follow(of_leader, in_flight, may_release)
                 }
                 None => {
-                    let declined = self.declined_lanes(topic, facts);
-                    let may_be_sound = self.step_back(topic).has_few_failures();
+                    let may_be_sound = self.step_back(topic).may_be_sound(Instant::now());
                     let holding = &mut self.topics[topic];
                     let keep = if may_release {
                         holding.quota.lanes
@@ -249,15 +264,30 @@ impl Holds<'_> {
                     holding.choose_surplus(keep, in_flight, declined, may_be_sound)
                 }
             };
-            left.extend(idle.into_iter().map(|lane| (topic, lane)));
+            for lane in idle {
+                match declined[lane] {
+                    true => abandoned.push((topic, lane)),
+                    false => surplus.push((topic, lane)),
+                }
+            }
+            for lane in 0..LANES {
+                if self.lanes(topic)[lane] == Lane::Leaving && !self.is_idle((topic, lane)) {
+                    self.leaving.push((topic, lane));
+                }
+            }
         }
-        left.sort();
-        // A lane that cannot be released expires, because it is no longer renewed.
-        let released = self.release(connection, &left).await;
-        for (topic, lane) in left {
-            self.topics[topic].lanes[lane] = Lane::Offered(Instant::now());
+        let mut result = Ok(());
+        for (mut lanes, release) in [(abandoned, Release::Abandoned), (surplus, Release::Surplus)] {
+            lanes.sort();
+            // A lane that cannot be released expires, because it is no longer renewed.
+            if result.is_ok() {
+                result = self.release(connection, &lanes, release).await;
+            }
+            for (topic, lane) in lanes {
+                self.topics[topic].lanes[lane] = Lane::Released(Instant::now());
+            }
         }
-        released
+        result
     }
 
     fn may_release(&self, topic: usize) -> bool {

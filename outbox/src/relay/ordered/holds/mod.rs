@@ -23,7 +23,7 @@ use crate::{
         support::breaks::Expected,
     },
     row::lane::LANES,
-    store::LaneId,
+    store::{LaneId, Release},
 };
 
 /// Maximum time that a relay holds a lane without renewing it. The hold is also never longer than a lease, since both delay the next
@@ -51,6 +51,8 @@ pub(super) struct Holds<'r> {
     locked_since: Option<Instant>,
     /// The time of the view from which the quotas were derived.
     counted_at: Option<Instant>,
+    /// The lanes that the last poll could not release, because they had rows in flight.
+    pub(super) leaving: Vec<TopicLane>,
 }
 
 impl<'r> Holds<'r> {
@@ -73,6 +75,7 @@ impl<'r> Holds<'r> {
             next_renewal: None,
             locked_since: None,
             counted_at: None,
+            leaving: Vec::new(),
         };
         holds.expect_renewal();
         holds
@@ -93,10 +96,19 @@ impl<'r> Holds<'r> {
             && self.in_flight.lanes(topic).stopped(lane).is_none()
     }
 
+    /// Whether a lane that is to be released has become idle. Its keys wait until the next poll releases it, so that poll comes early.
+    pub(super) fn has_lane_to_release(&self) -> bool {
+        self.leaving.iter().any(|lane| self.is_idle(*lane))
+    }
+
     /// The lanes of these topics that the relay holds, and that have no rows in flight.
     pub(super) fn idle_lanes(&self, topics: impl Iterator<Item = usize>) -> Vec<TopicLane> {
-        let is_idle = |&(topic, lane): &TopicLane| self.in_flight.lanes(topic).in_flight(lane) == 0;
-        self.lanes_of(topics).filter(is_idle).collect()
+        let ours = self.lanes_of(topics);
+        ours.filter(|lane| self.is_idle(*lane)).collect()
+    }
+
+    fn is_idle(&self, (topic, lane): TopicLane) -> bool {
+        self.in_flight.lanes(topic).in_flight(lane) == 0
     }
 
     /// The lanes of these topics that the relay holds.
@@ -118,6 +130,7 @@ impl<'r> Holds<'r> {
         &mut self,
         connection: &mut Connection,
         lanes: &[TopicLane],
+        release: Release,
     ) -> Result<(), Error> {
         let id = self.run.id;
         let mut lists = vec![lanes];
@@ -125,7 +138,7 @@ impl<'r> Holds<'r> {
         while let Some(lanes @ [(first, _), ..]) = lists.pop() {
             let ids = self.ids(lanes);
             match with_session!(connection, "releasing lanes", |session| session
-                .release_lanes(id, &ids))
+                .release_lanes(id, &ids, release))
             {
                 // Only now, so that a release which failed or was never sent is repeated.
                 Ok(()) => lanes
@@ -152,7 +165,10 @@ impl<'r> Holds<'r> {
         {
             let mut has_failed = self.renew(connection).await.is_err();
             let idle = self.idle_lanes(topics.clone());
-            has_failed |= self.release(connection, &idle).await.is_err();
+            has_failed |= self
+                .release(connection, &idle, Release::Surplus)
+                .await
+                .is_err();
             let left = self.in_flight.next_removal();
             if has_failed || self.idle_lanes(topics.clone()).is_empty() {
                 let _ = tokio::time::timeout(self.hold / 6, left).await;
@@ -163,10 +179,10 @@ impl<'r> Holds<'r> {
     /// Releases all lanes, so that other relays can acquire them. After a failure, a hold expires on its own.
     pub(super) async fn leave(&mut self, connection: &mut Connection) {
         let ours: Vec<_> = self.lanes_of(0..self.topics.len()).collect();
-        if let Err(error) = self.release(connection, &ours).await
+        if let Err(error) = self.release(connection, &ours, Release::Surplus).await
             && connection.affects_all(&error)
         {
-            let _ = self.release(connection, &ours).await;
+            let _ = self.release(connection, &ours, Release::Surplus).await;
         }
     }
 }

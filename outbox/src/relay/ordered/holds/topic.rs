@@ -6,13 +6,13 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    relay::scheduler::lane_quota::LaneQuota,
+    relay::scheduler::{lane_quota::LaneQuota, step_back::LaneStance},
     row::lane::LANES,
     store::{LaneOverview, Restored},
 };
 
-/// After this many polls, a relay acquires a released lane even beyond its quota, because no other relay seems to want it.
-const OFFERED_FOR: u32 = 3;
+/// After this many polls, a relay acquires a surplus lane even beyond its quota, because no other relay seems to want it.
+const SURPLUS_POLLS: u32 = 3;
 
 /// A relay acquires a lane that it has declined once the others have had twice that many polls, and this much more time.
 const UNWANTED_AFTER: Duration = Duration::from_secs(2);
@@ -39,8 +39,8 @@ pub(super) struct TopicHolds {
 pub(in crate::relay::ordered) enum Lane {
     /// Held by another relay, or by none.
     Free,
-    /// Released as surplus, by this relay or another one, no later than this time.
-    Offered(Instant),
+    /// Released by this relay or another one, no later than this time. The relay leaves it to the others for a while.
+    Released(Instant),
     /// Acquired but not yet restored. The next attempt to restore it is not before this time.
     Taken(Instant),
     Held,
@@ -63,7 +63,7 @@ pub(super) enum Vacancy {
 pub(super) struct FreeLanes {
     pub(super) vacant: Vec<(usize, Vacancy)>,
     /// These are only for relays below their quota.
-    pub(super) offered: Vec<usize>,
+    pub(super) surplus: Vec<usize>,
 }
 
 impl TopicHolds {
@@ -98,35 +98,37 @@ impl TopicHolds {
         };
     }
 
-    /// Sorts the free lanes by what the overview has shown, and by how long they have been on offer.
+    /// Sorts the free lanes by what the overview has shown, and by how long they have been free.
     pub(super) fn free_lanes(
         &mut self,
         overview: Option<LaneOverview>,
-        declined: [bool; LANES],
+        stances: [LaneStance; LANES],
         poll: Duration,
     ) -> FreeLanes {
         let now = Instant::now();
         let seen = overview.unwrap_or_default();
         let mut free = FreeLanes::default();
         for (number, lane) in self.lanes.iter_mut().enumerate() {
+            let stance = stances[number];
             match *lane {
                 _ if lane.is_ours() => {}
                 _ if seen.taken.contains(number) => *lane = Lane::Free,
-                Lane::Offered(since) if declined[number] => {
-                    if now >= since + 2 * OFFERED_FOR * poll + UNWANTED_AFTER {
+                Lane::Released(since) if stance == LaneStance::Declined => {
+                    if now >= since + 2 * SURPLUS_POLLS * poll + UNWANTED_AFTER {
                         free.vacant.push((number, Vacancy::Declined));
                     }
                 }
-                _ if declined[number] => *lane = Lane::Offered(now),
-                Lane::Offered(since) if now >= since + OFFERED_FOR * poll => {
+                Lane::Released(since) if stance == LaneStance::Avoided && now < since + poll => {}
+                Lane::Free if stance != LaneStance::Wanted => *lane = Lane::Released(now),
+                Lane::Released(since) if now >= since + SURPLUS_POLLS * poll => {
                     free.vacant.push((number, Vacancy::Unwanted));
                 }
-                Lane::Offered(_) if seen.offered.contains(number) || overview.is_none() => {
-                    free.offered.push(number);
+                Lane::Released(_) if seen.surplus.contains(number) || overview.is_none() => {
+                    free.surplus.push(number);
                 }
-                _ if seen.offered.contains(number) => {
-                    *lane = Lane::Offered(now);
-                    free.offered.push(number);
+                _ if seen.surplus.contains(number) => {
+                    *lane = Lane::Released(now);
+                    free.surplus.push(number);
                 }
                 _ => free.vacant.push((number, Vacancy::Abandoned)),
             }
@@ -152,21 +154,30 @@ impl TopicHolds {
         let mut held: Vec<_> = (0..LANES)
             .filter(|lane| self.lanes[*lane].is_in_order())
             .collect();
-        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
+        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them. The lane
+        // that came last stays, because a peer may have offered it.
+        let newest = held
+            .iter()
+            .copied()
+            .max_by_key(|lane| self.seen_held_at[*lane]);
         held.sort_by_key(|&lane| {
             (
                 declined[lane],
                 Reverse(in_flight[lane]),
+                Some(lane) != newest,
                 self.quota.distance(lane),
             )
         });
         let now = Instant::now();
         let mut idle = Vec::new();
         for (rank, lane) in held.into_iter().enumerate() {
-            let is_too_early = declined[lane] && now < self.seen_held_at[lane];
-            self.lanes[lane] = if !declined[lane] && rank < keep {
+            let stays = match declined[lane] {
+                true => now < self.seen_held_at[lane],
+                false => rank < keep,
+            };
+            self.lanes[lane] = if stays {
                 Lane::Held
-            } else if in_flight[lane] > 0 || is_too_early {
+            } else if in_flight[lane] > 0 {
                 // A call may hang in a declined lane. Its other keys are claimed after every second poll.
                 match declined[lane] && may_be_sound && self.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,
@@ -253,13 +264,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_offered_lane_is_taken_back_if_no_other_relay_wants_it() {
+    async fn a_surplus_lane_is_taken_back_if_no_other_relay_wants_it() {
         let mut holds = holding_all();
-        holds.lanes[4] = Lane::Offered(Instant::now());
-        let free = holds.free_lanes(None, [false; LANES], POLL);
-        assert_eq!((free.offered, free.vacant), (vec![4], vec![]));
-        tokio::time::advance(OFFERED_FOR * POLL).await;
-        let free = holds.free_lanes(None, [false; LANES], POLL);
+        holds.lanes[4] = Lane::Released(Instant::now());
+        let free = holds.free_lanes(None, [LaneStance::Wanted; LANES], POLL);
+        assert_eq!((free.surplus, free.vacant), (vec![4], vec![]));
+        tokio::time::advance(SURPLUS_POLLS * POLL).await;
+        let free = holds.free_lanes(None, [LaneStance::Wanted; LANES], POLL);
         assert_eq!(free.vacant, [(4, Vacancy::Unwanted)]);
     }
 }

@@ -1,5 +1,5 @@
 -- name: holders
--- Binds a JSON array of `[topic, subscriber, lane]`, like the next two statements. For each lane, returns its current holder, or
+-- Binds a JSON array of `[topic, subscriber, lane]`, like the next three statements. For each lane, returns its current holder, or
 -- NULL if the hold has expired.
 SELECT (SELECT l.holder FROM `outbox_lanes` AS l
     WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane) AND l.held_until > UTC_TIMESTAMP(6))
@@ -17,11 +17,16 @@ ON DUPLICATE KEY UPDATE
     held_until = IF(holder = VALUES(holder), VALUES(held_until), held_until);
 
 -- name: keep
--- A hold of zero releases the lanes.
 UPDATE {{listed_lanes}} AS asked
 STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic AND l.subscriber = asked.subscriber AND l.lane = asked.lane
 SET l.held_until = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND
 WHERE l.holder = ? AND l.held_until > UTC_TIMESTAMP(6);
+
+-- name: leave
+UPDATE {{listed_lanes}} AS asked
+STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic AND l.subscriber = asked.subscriber AND l.lane = asked.lane
+SET l.held_until = TIMESTAMP'1970-01-01 00:00:00', l.holder = ?
+WHERE l.holder = ?;
 
 -- name: survey
 -- Binds the cutoff, and a JSON array of `[topic, subscriber, lane, blocked_key]`. For each, returns the current time, the lowest and

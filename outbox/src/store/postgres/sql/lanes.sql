@@ -26,7 +26,7 @@ WHERE l.topic = ANY(ARRAY[kept.topic]) AND (l.subscriber, l.lane) = (kept.subscr
 RETURNING kept.n - 1;
 
 -- name: leave
-UPDATE "public"."outbox_lanes" AS l SET held_until = statement_timestamp()
+UPDATE "public"."outbox_lanes" AS l SET held_until = timestamptz 'epoch', holder = $5
 FROM unnest($1::text[], $2::text[], $3::smallint[]) AS asked (topic, subscriber, lane)
 WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $4;
 

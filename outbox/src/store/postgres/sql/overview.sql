@@ -6,7 +6,7 @@
 -- of it. Most queues have no written rows and no dead letters, which `has` finds out once for all lanes. Between polls, the lanes of
 -- an empty queue are not read. That check is skipped for a queue with watermarks, because it would scan the dead entries before them.
 SELECT $3 AND q.subscriber = '' AND (SELECT true FROM "public"."outbox_subscribers" AS s WHERE s.topic = q.topic LIMIT 1),
-    lanes.taken, lanes.offered, lanes.unwritten,
+    lanes.taken, lanes.surplus, lanes.unwritten,
     has.written_from = 0 OR lanes.needs_probe OR (SELECT true FROM "public"."outbox" AS o
         WHERE {{queue_hash_is(q.topic, q.subscriber)}} AND o.lane = 0 AND o.unsettled > 0
         ORDER BY o.blocked_key LIMIT 1),
@@ -27,7 +27,7 @@ LATERAL (
             SELECT true FROM "public"."outbox_lanes" AS kept
             WHERE (kept.topic, kept.subscriber, kept.holder) = (l.topic, l.subscriber, l.holder)
                 AND kept.held_until > statement_timestamp()
-            LIMIT 1)) AS offered,
+            LIMIT 1)) AS surplus,
         sum(1 << l.lane - 1) FILTER (WHERE l.holder = $2 AND (
             SELECT true FROM "public"."outbox" AS o
             WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = (l.topic, l.subscriber, l.lane)

@@ -24,7 +24,7 @@ RETURNING topic, subscriber, lane;
 
 -- name: leave
 UPDATE "main"."outbox_lanes"
-SET held_until = {{now}}
+SET held_until = 0, holder = ?3
 WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2;
 
 -- name: live

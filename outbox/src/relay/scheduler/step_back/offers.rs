@@ -1,0 +1,241 @@
+//! Decides when to offer a message, from how often it has failed on this relay, and follows each offered lane until a peer has it.
+//!
+//! A relay that fails with some messages and succeeds with others never steps back. Without offers, it would use up the attempts of those
+//! messages. But the relay cannot tell them from messages that fail everywhere, so a sound fleet makes offers too, and the other keys of
+//! an offered lane wait during the move. The rules therefore keep offers rare and short:
+//!
+//! * A message is offered once it has used as many attempts here as it has left. That is after half of its attempts on the first relay,
+//!   and after half of the rest on a second one.
+//! * An outage uses no attempt, so a message could wait here for good. It is offered after 4 outages, then after 16 more, 64 more, and so on.
+//! * A relay offers each attempt once. If the message returns without a further attempt, it runs here.
+
+use std::{collections::HashMap, time::Duration};
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{Candidate, DECLINED_FOR, FailedCall, LaneStance, SEVERAL, Subject};
+use crate::{row::lane::LANES, store::ALIVE};
+
+/// The relay remembers at least this many of the messages that have failed last, and at most twice as many.
+pub(super) const REMEMBERED: usize = 10_000;
+
+/// The outages before a message's first offer, and the factor by which that number grows with each offer.
+const OUTAGES: u32 = 4;
+
+/// A released message would be the first of this relay's next claim. So the claims pause each time that they meet it, which leaves the
+/// row to the peers for most of the time. A longer pause would slow a sound relay that has a few bad messages.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long the relay avoids a lane that a peer has taken from it. A peer with an outage can hold the lane for a minute before it offers
+/// the lane in turn, and there may be several such peers.
+const AVOIDED_FOR: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+pub(super) struct Offers {
+    /// How long an unordered message is offered.
+    lasts: Duration,
+    /// When `newer` is full, it replaces `older`.
+    newer: HashMap<Uuid, Record>,
+    older: HashMap<Uuid, Record>,
+    lanes: [Option<LaneOffer>; LANES],
+    /// No row is claimed before this time.
+    paused_until: Option<Instant>,
+    /// When a message last came close to an offer.
+    expected_at: Option<Instant>,
+}
+
+/// The failures of one message on this relay.
+#[derive(Debug, Clone, Copy)]
+struct Record {
+    attempts: u32,
+    /// The outages since the last offer, and how many of them lead to the next one.
+    outages: u32,
+    most_outages: u32,
+    /// The attempt that was last offered, and when. A further failure here allows a new offer.
+    offer: Option<(u32, Instant)>,
+    /// The attempt whose offer has ended because calls in flight kept the lane from leaving.
+    kept_attempt: Option<u32>,
+}
+
+/// The latest offer of a lane.
+#[derive(Debug, Clone, Copy)]
+enum LaneOffer {
+    /// No peer has the lane yet. It is urgent if the lane has failed to leave for an earlier attempt of the message.
+    Open {
+        since: Instant,
+        is_urgent: bool,
+    },
+    Taken(Instant),
+    TakenBack(Instant),
+}
+
+impl Offers {
+    pub(super) fn new(lasts: Duration) -> Self {
+        Self {
+            lasts,
+            newer: HashMap::new(),
+            older: HashMap::new(),
+            lanes: [None; LANES],
+            paused_until: None,
+            expected_at: None,
+        }
+    }
+
+    pub(super) fn succeeded(&mut self, message: Uuid) {
+        if !self.is_empty() {
+            self.take(message);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.newer.is_empty() && self.older.is_empty()
+    }
+
+    pub(super) fn remembers(&self, message: Uuid) -> bool {
+        self.newer.contains_key(&message) || self.older.contains_key(&message)
+    }
+
+    pub(super) fn failed(&mut self, call: FailedCall, now: Instant) {
+        let mut record = self.take(call.message).unwrap_or(Record {
+            attempts: 0,
+            outages: 0,
+            most_outages: OUTAGES,
+            offer: None,
+            kept_attempt: None,
+        });
+        if record.offer.take().is_some() && record.outages > 0 {
+            record.outages = 0;
+            record.most_outages = record.most_outages.saturating_mul(OUTAGES);
+        }
+        match call.outage {
+            Some(_) => record.outages += 1,
+            None => record.attempts += 1,
+        }
+        if record.attempts + 2 >= call.attempts_left || record.outages + 1 >= record.most_outages {
+            self.expected_at = Some(now);
+        }
+        if self.newer.len() >= REMEMBERED {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(call.message, record);
+    }
+
+    fn take(&mut self, message: Uuid) -> Option<Record> {
+        let record = self.newer.remove(&message);
+        record.or_else(|| self.older.remove(&message))
+    }
+
+    /// Whether this attempt is left to the peers. If so, the row has to be released.
+    ///
+    /// `is_doubted` is true if nothing has succeeded here since the message failed. It is then offered whatever its record says, and
+    /// for as long as its lane takes to leave.
+    pub(super) fn offer(&mut self, row: Candidate, is_doubted: bool, now: Instant) -> bool {
+        let has_several = self.open_lanes(now).count() >= SEVERAL;
+        let record = self.newer.get_mut(&row.message);
+        let Some(record) = record.or_else(|| self.older.get_mut(&row.message)) else {
+            return false;
+        };
+        // A redrive starts the attempts again.
+        let used = record.attempts.min(row.attempt.saturating_sub(1));
+        let left = row.max_attempts.saturating_sub(row.attempt) + 1;
+        let is_due = match is_doubted {
+            true => record.outages == 0 || record.outages >= record.most_outages / OUTAGES,
+            false => used >= left || record.outages >= record.most_outages,
+        };
+        if !is_due {
+            return false;
+        }
+        let offer = record.offer.filter(|(attempt, _)| *attempt == row.attempt);
+        let (_, since) = *record.offer.insert(offer.unwrap_or((row.attempt, now)));
+        let lane = match row.subject {
+            Subject::Message(_) if now < since + self.lasts => {
+                self.paused_until = Some(now + PAUSE);
+                return true;
+            }
+            Subject::Message(_) => return false,
+            Subject::Key(key) => key.lane(),
+        };
+        if matches!(self.lanes[lane], Some(LaneOffer::Taken(at)) if at >= since) {
+            return false;
+        }
+        // A lane leaves only when it has no call in flight, and its other keys wait for that. A call may be slow or hang, so the first
+        // offer gives up soon, and costs the message one attempt. The next one waits longer.
+        let is_urgent = record.kept_attempt.is_some_and(|kept| kept != row.attempt);
+        let patience = match is_urgent || has_several {
+            true => DECLINED_FOR,
+            false => 2 * self.lasts,
+        };
+        if is_doubted || now < since + patience {
+            return self.offer_lane(lane, is_urgent, now);
+        }
+        record.kept_attempt.get_or_insert(row.attempt);
+        self.lanes[lane].take_if(|offer| matches!(offer, LaneOffer::Open { .. }));
+        false
+    }
+
+    /// Offers the lane, unless the last offer has found no taker a short time ago. Returns whether it is offered.
+    pub(super) fn offer_lane(&mut self, lane: usize, is_urgent: bool, now: Instant) -> bool {
+        let is_urgent = match self.lanes[lane] {
+            Some(LaneOffer::TakenBack(at)) if now < at + ALIVE => return false,
+            Some(offer) => is_urgent || offer.urgency(now) == Some(true),
+            None => is_urgent,
+        };
+        self.lanes[lane] = Some(LaneOffer::Open {
+            since: now,
+            is_urgent,
+        });
+        true
+    }
+
+    /// Records that a peer holds this lane.
+    pub(super) fn peer_holds(&mut self, lane: usize, now: Instant) {
+        if let Some(offer @ LaneOffer::Open { .. }) = &mut self.lanes[lane] {
+            *offer = LaneOffer::Taken(now);
+        }
+    }
+
+    /// Records that no peer has taken this lane.
+    pub(super) fn took_back(&mut self, lane: usize, now: Instant) {
+        self.lanes[lane] = Some(LaneOffer::TakenBack(now));
+    }
+
+    pub(super) fn stance(&self, lane: usize, now: Instant) -> LaneStance {
+        match self.lanes[lane] {
+            Some(offer) if offer.urgency(now).is_some() => LaneStance::Declined,
+            Some(LaneOffer::Taken(at)) if now < at + AVOIDED_FOR => LaneStance::Avoided,
+            _ => LaneStance::Wanted,
+        }
+    }
+
+    /// For each lane that is offered, whether that is urgent.
+    fn open_lanes(&self, now: Instant) -> impl Iterator<Item = bool> {
+        let offers = self.lanes.iter().flatten();
+        offers.filter_map(move |offer| offer.urgency(now))
+    }
+
+    /// Whether the offered lanes should leave however long their calls take. With several of them, the relay is probably at fault.
+    pub(super) fn insists(&self, now: Instant) -> bool {
+        self.open_lanes(now).count() >= SEVERAL || self.open_lanes(now).any(|is_urgent| is_urgent)
+    }
+
+    pub(super) fn paused_until(&self) -> Option<Instant> {
+        self.paused_until
+    }
+
+    /// Whether an offer is open or may be due soon, so that the view of the peers has to be current.
+    pub(super) fn is_expected(&self, now: Instant) -> bool {
+        self.expected_at.is_some_and(|at| now < at + DECLINED_FOR)
+            || self.open_lanes(now).next().is_some()
+    }
+}
+
+impl LaneOffer {
+    /// Whether the offer is urgent, or `None` if it is over.
+    fn urgency(self, now: Instant) -> Option<bool> {
+        match self {
+            Self::Open { since, is_urgent } if now < since + DECLINED_FOR => Some(is_urgent),
+            _ => None,
+        }
+    }
+}
