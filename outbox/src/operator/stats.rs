@@ -174,7 +174,8 @@ impl StatsQuery {
         self
     }
 
-    /// Lowers the [limit](Stats::limit) to 1,000 or 100 if so many topics have many rows that counting them would be slow.
+    /// Lowers the [limit](Stats::limit) to 1,000 or 100 if so many topics have many rows that counting them would be slow. Such a
+    /// count sets no gauges.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -201,8 +202,14 @@ impl StatsQuery {
         self
     }
 
+    /// Alerts rely on the gauges, so a partial count must not lower them. A quick count is made for a person, at no regular interval, so
+    /// its gauges would go stale.
+    fn sets_gauges(&self) -> bool {
+        self.topic.is_none() && !self.is_quick
+    }
+
     async fn ask(self) -> Result<Stats, Error> {
-        let sets_gauges = self.topic.is_none() && !self.is_quick;
+        let sets_gauges = self.sets_gauges();
         let stats = self.read().await;
         if stats.is_err() && sets_gauges {
             meter::backlog_unknown();
@@ -211,6 +218,7 @@ impl StatsQuery {
     }
 
     async fn read(mut self) -> Result<Stats, Error> {
+        let sets_gauges = self.sets_gauges();
         let reached = self.store?;
         let store = reached.admin();
         let topic = self.topic.as_deref();
@@ -281,8 +289,7 @@ impl StatsQuery {
             environment,
             limit: self.limit,
         };
-        // Alerts rely on the gauges, so a partial count must not lower them.
-        if topic.is_none() && self.limit.is_none_or(|limit| limit == LIMIT) {
+        if sets_gauges {
             meter::backlog(&stats, &reached.place());
         }
         Ok(stats)

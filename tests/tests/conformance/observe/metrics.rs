@@ -17,7 +17,8 @@ on_every_database! {
     all: [
         deliveries_are_counted,
         backlog_gauges_are_set_when_the_backlog_is_counted,
-        a_topic_without_rows_has_gauges_of_zero,
+        a_quick_count_sets_no_gauges,
+    a_topic_without_rows_has_gauges_of_zero,
     ],
     servers: [lost_leases_and_failed_claims_are_counted],
     direct: [a_replaced_listener_is_counted]
@@ -99,6 +100,18 @@ async fn backlog_gauges_are_set_when_the_backlog_is_counted(db: Db) {
     assert_eq!((unrouted, of("outbox_relays")), (Some(1.0), Some(0.0)));
     let oldest = of(&format!("outbox_oldest_due_seconds {route}")).expect("an age");
     assert!((59.0..120.0).contains(&oldest), "{oldest} s");
+}
+
+/// The web page counts in this way. Gauges that it set would go stale, and raise an alert.
+async fn a_quick_count_sets_no_gauges(db: Db) {
+    let told = recorded(move || async move {
+        let db = db.reopened().await;
+        db.publish_all(&Task::numbered(3)).await;
+        each!(db, pool => db.outbox().stats(pool).quick().await).expect("counts");
+    })
+    .await;
+    let is_of_publish = |name: &String| name.starts_with("outbox_published_total");
+    assert!(told.keys().all(is_of_publish), "{told:?}");
 }
 
 async fn a_topic_without_rows_has_gauges_of_zero(db: Db) {
