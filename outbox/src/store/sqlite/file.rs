@@ -1,6 +1,7 @@
 //! The file that a relay's connection has open.
 
 use std::{
+    fs::File,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -54,6 +55,65 @@ pub(super) fn identity(path: &Path) -> ServerId {
 #[cfg(not(unix))]
 pub(super) fn identity(_: &Path) -> ServerId {
     ServerId::default()
+}
+
+/// The file that the relay opened last, and its write-ahead log.
+///
+/// SQLite finds the log by its name. If a backup is moved into the file's place, the next connection applies the old log to it, which
+/// corrupts the backup for good.
+#[derive(Debug, Default)]
+pub(super) struct LastOpened(Mutex<Option<Opened>>);
+
+#[derive(Debug)]
+struct Opened {
+    path: PathBuf,
+    file: ServerId,
+    log: ServerId,
+    /// Keeps a new log from getting the identity of this one. SQLite takes no locks on a log, so closing this releases none.
+    _open_log: File,
+}
+
+impl LastOpened {
+    /// Fails if the file has been replaced, and its log has not.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(Opened {
+                path, file, log, ..
+            }) if identity(path) != *file && identity(&log_of(path)) == *log => {
+                Err(Error::config(format!(
+                    "the SQLite file was replaced, but the old file's log is still there, and would corrupt it; stop every program that \
+                     uses the file, delete `{0}-wal` and `{0}-shm`, and start the programs again",
+                    path.display()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Remembers the file of a new connection.
+    pub(super) async fn record(
+        &self,
+        connection: &mut SqliteConnection,
+        path: &Path,
+        file: ServerId,
+    ) {
+        // The first read creates the log. If it fails, so will the connection's next statement.
+        let _ = connection.execute("PRAGMA schema_version").await;
+        let log = log_of(path);
+        let open_log = File::open(&log).ok().filter(|_| cfg!(unix));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = open_log.map(|open_log| Opened {
+            path: path.to_owned(),
+            file,
+            log: identity(&log),
+            _open_log: open_log,
+        });
+    }
+}
+
+fn log_of(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push("-wal");
+    name.into()
 }
 
 /// Warns once for each file that has a rollback journal. The journal mode belongs to the application, so the relay does not change it.

@@ -85,6 +85,7 @@ pub(super) struct Sqlite {
     outbox: Prepared,
     pool: SqlitePool,
     write_lock: Arc<WriteLock>,
+    last_opened: file::LastOpened,
 }
 
 /// How often a relay that waits for another process checks whether the file has changed. The check is cheap.
@@ -106,6 +107,7 @@ impl Sqlite {
             outbox: outbox.clone(),
             pool,
             write_lock: Arc::default(),
+            last_opened: file::LastOpened::default(),
         })
     }
 }
@@ -198,6 +200,7 @@ impl Store for Sqlite {
     }
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
+        self.last_opened.check()?;
         let options = self.pool.connect_options();
         let options = file::with_private_cache(SqliteConnectOptions::clone(&options))
             .create_if_missing(false)
@@ -210,6 +213,9 @@ impl Store for Sqlite {
         let mut connection = options.connect().await.context("connecting the relay")?;
         let path = file::path(&mut connection).await?;
         let opened_file = file::identity(&path);
+        self.last_opened
+            .record(&mut connection, &path, opened_file)
+            .await;
         file::warn_without_wal(&mut connection, &path).await;
         Ok(Box::new(Connected {
             path,

@@ -14,7 +14,7 @@ use sqlx::{
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 
-use crate::support::{all_delivered, delivered, names};
+use crate::support::{all_delivered, delivered, names, troubled};
 
 on_every_database! {
     sqlite: [
@@ -25,6 +25,7 @@ on_every_database! {
         a_relay_warns_once_about_a_rollback_journal_and_keeps_it,
         a_program_starts_while_another_one_writes,
         a_relay_follows_a_replaced_file,
+        a_relay_leaves_a_replaced_file_alone_while_the_old_log_remains,
     ]
 }
 
@@ -193,5 +194,37 @@ async fn a_relay_follows_a_replaced_file(_: Db) {
     recorder.started(2).await;
     assert_eq!(names(&recorder), ["old", "restored"]);
     all_delivered(&db.reopened().await).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_relay_leaves_a_replaced_file_alone_while_the_old_log_remains(db: Db) {
+    let file = options(&db).get_filename().to_owned();
+    let beside = |suffix: &str| format!("{}{suffix}", file.display());
+    db.publish(&Task::named("restored")).await;
+    db.execute(&format!("VACUUM INTO '{}'", beside(".backup")))
+        .await;
+    let backup = std::fs::read(beside(".backup")).expect("reads");
+    let recorder = Recorder::succeeding();
+    let relay = relay!(db, TASKS, recorder).spawn();
+    db.publish_all(&Task::numbered(200)).await;
+    all_delivered(&db).await;
+
+    std::fs::rename(beside(".backup"), &file).expect("moves");
+    troubled(
+        &relay,
+        &format!("delete `{}` and `{}`", beside("-wal"), beside("-shm")),
+    )
+    .await;
+    assert!(std::fs::read(&file).expect("reads") == backup);
+
+    for suffix in ["-wal", "-shm"] {
+        std::fs::remove_file(beside(suffix)).expect("deletes");
+    }
+    let restored = db.reopened().await;
+    all_delivered(&restored).await;
+    let names = names(&recorder);
+    assert_eq!(names.iter().filter(|name| *name == "restored").count(), 2);
+    let checked = "SELECT count(*) FROM pragma_integrity_check WHERE integrity_check = 'ok'";
+    assert_eq!(restored.scalar(checked).await, 1);
     relay.shutdown().await.expect("stops");
 }
