@@ -4,6 +4,13 @@ use std::process::Command;
 
 use crate::{Db, process::free_port};
 
+/// A client program of the Postgres that the tests use, such as `pg_dump`, which refuses a newer server.
+#[must_use]
+pub fn postgres_tool(name: &str) -> Command {
+    let folder = std::env::var_os("OUTBOX_POSTGRES_BIN").unwrap_or_default();
+    Command::new(std::path::Path::new(&folder).join(name))
+}
+
 /// A private server; stopped and removed when dropped.
 #[derive(Debug)]
 pub struct Server {
@@ -71,7 +78,18 @@ impl Server {
     /// If that fails.
     #[must_use]
     pub fn replica_of(port: u16) -> Self {
-        let mut server = Self::new(Kind::Postgres, &["synchronous_standby_names="]);
+        Self::replica_with(port, &[])
+    }
+
+    /// The same with these settings.
+    ///
+    /// # Panics
+    ///
+    /// If that fails.
+    #[must_use]
+    pub fn replica_with(port: u16, settings: &[&str]) -> Self {
+        let settings = [&["synchronous_standby_names="], settings].concat();
+        let mut server = Self::new(Kind::Postgres, &settings);
         server.run("replica", &[port.to_string()]);
         server.start();
         server

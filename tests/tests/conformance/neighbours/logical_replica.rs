@@ -1,10 +1,13 @@
 //! A switch to another Postgres server by logical replication, in the manual's steps.
 
+use std::process::Stdio;
+
 use outbox_tests::{
     Db, Recorder, Server, each, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay,
     roles::TestRole,
+    server::postgres_tool,
     wait::LONG,
 };
 
@@ -15,16 +18,29 @@ on_every_database! {
     direct: [a_relay_waits_on_a_logical_replica_until_the_switch],
 }
 
-async fn a_relay_waits_on_a_logical_replica_until_the_switch(new: Db) {
+async fn a_relay_waits_on_a_logical_replica_until_the_switch(db: Db) {
     let server = Server::started_with(&["wal_level=logical"]);
     let old = Db::on(&server).await;
+    let new = db.empty().await;
+    let mut dump = postgres_tool("pg_dump");
+    let dump = dump.args(["--schema-only", &old.url()]);
+    let dump = dump.stdout(Stdio::piped()).spawn();
+    let mut dump = dump.expect("pg_dump runs");
+    let created = postgres_tool("psql")
+        .args(["--quiet", "--set=ON_ERROR_STOP=1", &new.url()])
+        .stdin(dump.stdout.take().expect("it is piped"))
+        .output();
+    assert!(dump.wait().expect("pg_dump ends").success());
+    assert!(created.expect("psql runs").status.success());
     old.execute("CREATE PUBLICATION everything FOR ALL TABLES")
         .await;
     new.execute(&format!(
-        "CREATE SUBSCRIPTION \"to 18\" CONNECTION '{}' PUBLICATION everything WITH (copy_data = false, slot_name = 'switch')",
+        "CREATE SUBSCRIPTION \"to 18\" CONNECTION '{}' PUBLICATION everything WITH (slot_name = 'switch')",
         old.url()
     ))
     .await;
+    let copying = "SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r'";
+    eventually(2 * LONG, || new.scalar(copying), |tables| *tables == 0).await;
 
     let recorder = Recorder::succeeding();
     let relay = relay!(new, TASKS, recorder).spawn();
@@ -52,4 +68,5 @@ async fn a_relay_waits_on_a_logical_replica_until_the_switch(new: Db) {
     all_delivered(&new).await;
     assert_eq!(names(&recorder), ["replicated"]);
     relay.shutdown().await.expect("stops");
+    new.remove().await;
 }
