@@ -75,6 +75,11 @@ pub(crate) trait Catalog: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Finds the replication slots and standbys that have kept vacuum from removing rows for a long time.
+    async fn vacuum_holders(&self) -> Result<Vec<VacuumHolder>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Groups privileges by table, as the table's quoted name and a list such as `SELECT, INSERT`.
     fn by_table(&self, privileges: &[Privilege]) -> Vec<(String, String)> {
         let mut tables: Vec<(String, String)> = Vec::new();
@@ -121,6 +126,15 @@ pub(crate) struct CurrentRole {
     pub(crate) lacks_schema: bool,
     pub(crate) held: Vec<Privilege>,
     pub(crate) lacking: Vec<Privilege>,
+}
+
+/// A replication slot, or a standby without one, for whose sake the server keeps deleted rows.
+#[derive(Debug)]
+pub(crate) struct VacuumHolder {
+    pub(crate) name: String,
+    pub(crate) is_slot: bool,
+    /// How many transactions the server has run since the oldest one that it keeps rows for.
+    pub(crate) transactions: i64,
 }
 
 /// A privilege that row-level security restricts.

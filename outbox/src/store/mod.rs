@@ -116,7 +116,9 @@ pub(crate) use self::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings, verify_on_sqlite,
     },
-    catalog::{AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction},
+    catalog::{
+        AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,
+    },
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
     credentials::Provider,
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},

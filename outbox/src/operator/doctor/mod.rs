@@ -15,7 +15,7 @@ use crate::{
     error::{Context as _, ENABLE_TLS, Kind},
     store::{
         self, AlteredTable, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose,
-        Role, Store, Unrouted, Version,
+        Role, Store, Unrouted, VacuumHolder, Version,
     },
 };
 
@@ -136,6 +136,10 @@ async fn examine_server(
     findings.extend(examine_tables(store, catalog, roles).await?);
     let exposures = catalog.exposures().await?;
     findings.extend(exposures.into_iter().map(privileges::exposed));
+    match catalog.vacuum_holders().await {
+        Err(error) if store::is_forbidden(&error) => {}
+        holders => findings.extend(holders?.iter().map(held_back_vacuum)),
+    }
     // Behind a pooler, a relay's connections do not count against the server's limits.
     if roles.contains(&Role::Relay) && !is_pooled {
         let limits = catalog.connection_limits().await?;
@@ -275,6 +279,32 @@ fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {
         )
         .with_sql(tables.into_iter().flat_map(|it| it.repair).collect())
     })
+}
+
+fn held_back_vacuum(holder: &VacuumHolder) -> Finding {
+    let VacuumHolder {
+        name,
+        is_slot,
+        transactions,
+    } = holder;
+    let (kind, fix) = match is_slot {
+        true => (
+            "replication slot",
+            "start its standby, or end the standby's long query; only if the standby is gone for good, drop the slot with \
+             `pg_drop_replication_slot`",
+        ),
+        false => (
+            "standby",
+            "end the standby's long query, or turn off its `hot_standby_feedback`",
+        ),
+    };
+    Finding::warning(
+        "held_back_vacuum",
+        format!(
+            "the {kind} {name:?} has kept vacuum from removing rows for {transactions} transactions, so each claim gets slower"
+        ),
+        fix,
+    )
 }
 
 fn undeclared_pooler() -> Finding {

@@ -5,8 +5,8 @@ use sqlx::{AssertSqlSafe, Row as _, postgres::PgRow};
 
 use super::{
     super::{
-        Catalog, ConnectionLimit, CurrentRole, Dialect, Exposure, Privilege, Restriction, Version,
-        sql::block,
+        Catalog, ConnectionLimit, CurrentRole, Dialect, Exposure, Privilege, Restriction,
+        VacuumHolder, Version, sql::block,
     },
     DEFAULT_SCHEMA, Postgres, Query, engine, partitions, privileges, row_security,
 };
@@ -181,6 +181,18 @@ impl Catalog for Postgres {
         let query = sqlx::query(block!("sql/catalog.sql", unencrypted_clients)).bind(prefix);
         let clients = self.read_as(query, |row| row.try_get(0));
         clients.await.context("looking for unencrypted connections")
+    }
+
+    async fn vacuum_holders(&self) -> Result<Vec<VacuumHolder>, Error> {
+        let query = sqlx::query(block!("sql/catalog.sql", vacuum_holders));
+        let holders = self.read_as(query, |row| {
+            Ok(VacuumHolder {
+                name: row.try_get(0)?,
+                is_slot: row.try_get(1)?,
+                transactions: row.try_get(2)?,
+            })
+        });
+        holders.await.context("looking for old replication slots")
     }
 
     async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>, Error> {

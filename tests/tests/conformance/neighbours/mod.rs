@@ -1,5 +1,6 @@
 //! The outbox does not harm the application around it.
 
+mod held_back_vacuum;
 mod load;
 mod logical_replica;
 mod mysql_locks;

@@ -29,6 +29,10 @@ ORDER BY route.n;
 
 -- name: due
 -- Locks the due rows, and returns their values from before the claim.
+--
+-- InnoDB ends a range only at an entry that is not deleted. So unless it reaches its limit, this scan runs on through the deleted entries of
+-- the next phase, and MariaDB reads three pages for each. They are many only while an old snapshot keeps them. Choosing the ids without a lock
+-- avoids that, but makes every claim a third dearer, and makes competing relays choose the same rows.
 SELECT {{claimed_columns}}, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM `outbox` AS o FORCE INDEX (route)
 WHERE {{is_due_in_route}}

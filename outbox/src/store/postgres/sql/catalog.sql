@@ -93,6 +93,16 @@ WHERE current_setting('ssl')::boolean AND NOT s.ssl AND a.client_addr IS NOT NUL
     AND a.datname = current_database() AND strpos(a.query, $1) > 0
 ORDER BY 1;
 
+-- name: vacuum_holders
+-- The server records no time for these, so the age counts transactions. A connected standby reports only every ten seconds, and gets a
+-- higher limit, so that a busy server does not make it look stuck. `catalog_xmin` holds back only the system catalogs.
+SELECT slot_name::text, true, age(xmin)::bigint FROM pg_catalog.pg_replication_slots
+WHERE age(xmin) >= CASE WHEN active THEN 100000 ELSE 10000 END
+UNION ALL
+SELECT coalesce(application_name, '') || coalesce(' at ' || host(client_addr), ''), false, age(backend_xmin)::bigint
+FROM pg_catalog.pg_stat_replication WHERE age(backend_xmin) >= 100000
+ORDER BY 3 DESC;
+
 -- name: connection_limits
 -- Every role can see the database and the role of other sessions, but not their type. A limit of -1 means none.
 WITH others AS (
