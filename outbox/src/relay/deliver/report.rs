@@ -249,7 +249,11 @@ impl Reporter {
         let handler = self.handler(topic);
         let origin = self.run.setup.origin();
         let outbox = origin.as_ref().map(tracing::field::display);
-        tracing::warn!(%id, topic, handler, attempt, error, outbox, "dead letter");
+        if self.run.setup.health_state.dead_letters.warns(topic) {
+            tracing::warn!(%id, topic, handler, attempt, error, outbox, "dead letter");
+        } else {
+            tracing::debug!(%id, topic, handler, attempt, error, outbox, "dead letter");
+        }
         if let Some(hook) = &self.run.setup.on_dead_letter {
             hook.tell(&Died {
                 id,

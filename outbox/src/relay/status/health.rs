@@ -10,7 +10,7 @@ use std::{
     time::SystemTime,
 };
 
-use super::failing::FailingState;
+use super::{dead_letter_log::DeadLetterLog, failing::FailingState};
 use crate::{meter, store::Unavailable};
 
 /// The health of a relay. See [`Relay::health`](crate::Relay::health).
@@ -183,6 +183,7 @@ pub(in crate::relay) struct HealthState {
     open: AtomicUsize,
     /// Handler failures are tracked separately, because they do not degrade the relay.
     pub(in crate::relay) handlers: Arc<FailingState>,
+    pub(in crate::relay) dead_letters: DeadLetterLog,
 }
 
 impl HealthState {
@@ -310,6 +311,7 @@ impl Drop for Running {
             self.0.troubles().clear();
             self.0.open.store(0, Ordering::Relaxed);
             self.0.handlers.clear();
+            self.0.dead_letters.end_all_periods();
         }
     }
 }

@@ -8,9 +8,12 @@ use outbox_tests::{
     trace::listened,
 };
 
-use crate::support::all_delivered;
+use crate::support::{all_delivered, drained};
 
-on_every_database![the_log_shows_the_start_the_first_failure_and_the_stop];
+on_every_database![
+    the_log_shows_the_start_the_first_failure_and_the_stop,
+    a_flood_of_dead_letters_is_counted_in_one_line,
+];
 
 async fn the_log_shows_the_start_the_first_failure_and_the_stop(db: Db) {
     let ((), log) = listened(move || async move {
@@ -35,4 +38,18 @@ async fn the_log_shows_the_start_the_first_failure_and_the_stop(db: Db) {
         [1, 1, 1, 0],
         "{log:#?}"
     );
+}
+
+async fn a_flood_of_dead_letters_is_counted_in_one_line(db: Db) {
+    let ((), log) = listened(move || async move {
+        let db = db.reopened().await;
+        db.publish_all(&Task::numbered(250)).await;
+        let recorder = Recorder::new(|_| async { Err(HandlerError::dead_letter("bad deploy")) });
+        assert_eq!(drained(&relay!(db, TASKS, recorder)).await.dead, 250);
+        assert_eq!(db.count("state = 'dead'").await, 250);
+    })
+    .await;
+    let lines = |text: &str| log.iter().filter(|line| line.contains(text)).count();
+    assert_eq!(lines("dead letter"), 100 + 1, "{log:#?}");
+    assert_eq!(lines("150 further dead letters"), 1, "{log:#?}");
 }
