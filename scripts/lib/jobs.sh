@@ -60,7 +60,7 @@ released_tests='test(/released_(relay|command|programs)_/)'
 simulation_tests='test(::simulation::)'
 feature_tests='binary(features)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
-mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_|::snapshot_isolation_on::/)'
+mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_|::snapshot_isolation_on::|::a_dump_is_restored_/)'
 tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|generate::frameworks|faults::galera)::/)'
 
 # usage: tests_on DATABASE
@@ -183,7 +183,7 @@ on_mariadb_11() {
 on_mysql_version() {
     prepare "mysql-server=$1"
     provide OUTBOX_TEST_RELEASED scripts/fetch released
-    echo "NOT TESTED on MySQL $1: the released tables, which MariaDB dumped, a server that pretends to be older, and snapshot isolation"
+    echo "NOT TESTED on MySQL $1: the released tables and the restore, which need MariaDB's dumps, a server that pretends to be older, and snapshot isolation"
     run_tests_with_drivers "$(tests_on mariadb) - $mariadb_only"
 }
 

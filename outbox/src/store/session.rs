@@ -73,12 +73,29 @@ pub(crate) trait Session:
     }
 
     /// Records that this relay is alive and what it serves. Deletes the relays that were not seen for `forget`.
-    async fn heartbeat(
+    async fn register(
         &mut self,
         relay: Uuid,
         registration: &Registration<'_>,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
+        retry!(self.patience(), "register", async {
+            let db = self.executor(Access::Write).await?;
+            db.register(relay, registration, forget).await
+        })
+    }
+
+    async fn is_registered(&mut self, relay: Uuid) -> Result<bool, sqlx::Error> {
+        let db = self.executor(Access::Read).await?;
+        db.has_relay(relay).await
+    }
+
+    async fn heartbeat(
+        &mut self,
+        relay: Uuid,
+        registration: &Registration<'_>,
+        forget: Duration,
+    ) -> Result<bool, sqlx::Error> {
         retry!(self.patience(), "register", async {
             let db = self.executor(Access::Write).await?;
             db.heartbeat(relay, registration, forget).await

@@ -46,6 +46,8 @@ pub(super) struct Connection {
     has_shared: bool,
     /// Whether the most recently taken session was newly opened.
     is_new: bool,
+    /// When this task last took a session.
+    taken_at: Instant,
     /// How long one operation may take.
     limits: Limits,
 }
@@ -116,6 +118,7 @@ impl Connection {
             shared: None,
             has_shared: false,
             is_new: false,
+            taken_at: Instant::now(),
             limits: limits.into(),
         }
     }
@@ -127,6 +130,15 @@ impl Connection {
         self.keep(session);
         self.unlock_shared(shared);
         Ok(())
+    }
+
+    /// A number that grows whenever one of the relay's connections is interrupted. A session that has been idle would be replaced without
+    /// an error by the next operation, so this does that now.
+    pub(super) async fn interruptions(&mut self) -> Result<u64, Error> {
+        if self.taken_at.elapsed() >= IDLE {
+            Box::pin(self.connect()).await?;
+        }
+        Ok(self.tracker.interruptions())
     }
 
     /// Fails if the server has become read-only. Returns the database's time.
@@ -190,6 +202,7 @@ impl Connection {
     async fn take(&mut self) -> Result<OpenSession, Error> {
         let now = Instant::now();
         self.is_new = false;
+        self.taken_at = now;
         let session = match self.session.take() {
             Some(open)
                 if self.is_current(&open)
@@ -269,6 +282,8 @@ impl Connection {
                     && self.is_current(&session)
                 {
                     return Ok(session);
+                } else {
+                    self.tracker.lost_connection();
                 }
             }
             let opened = self.open().await;
@@ -398,10 +413,13 @@ impl Connection {
                 .is_ok()
         {
             self.keep(session);
-        } else if let Some(shared) = &self.shared {
-            shared.lost_one();
-            // This task learns of the loss through the error.
-            self.has_new_losses();
+        } else {
+            self.tracker.lost_connection();
+            if let Some(shared) = &self.shared {
+                shared.lost_one();
+                // This task learns of the loss through the error.
+                self.has_new_losses();
+            }
         }
         !self.is_new && is_outdated(error)
     }

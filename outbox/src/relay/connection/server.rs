@@ -35,6 +35,7 @@ pub(in crate::relay) struct ServerTracker {
     current: Mutex<Option<ServerId>>,
     generation: watch::Sender<u64>,
     check_requests: AtomicU64,
+    losses: AtomicU64,
 }
 
 impl ServerTracker {
@@ -50,6 +51,7 @@ impl ServerTracker {
             current: Mutex::default(),
             generation: watch::Sender::new(0),
             check_requests: AtomicU64::new(0),
+            losses: AtomicU64::new(0),
         })
     }
 
@@ -118,6 +120,15 @@ impl ServerTracker {
 
     pub(in crate::relay) fn check_requests(&self) -> u64 {
         self.check_requests.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::relay) fn lost_connection(&self) {
+        self.losses.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Grows whenever a connection is lost, or the server changes.
+    pub(in crate::relay) fn interruptions(&self) -> u64 {
+        self.losses.load(Ordering::SeqCst) + self.generation()
     }
 
     /// Records which server a connection has reached.

@@ -239,7 +239,7 @@ impl<'r> FanningOut<'r> {
         {
             return Ok(false);
         }
-        setup.check_tables(&mut self.connection).await?;
+        self.run.check_tables(&mut self.connection).await?;
         self.probe_at.get_or_insert(Instant::now() + UNPROBED_FOR);
         for route in announced {
             let messages = self.next_of(route, false).await?;
@@ -256,7 +256,7 @@ impl<'r> FanningOut<'r> {
     /// Fans out all due messages. A failure in one topic does not block the other topics.
     async fn all_due(&mut self) -> Result<(), Error> {
         let run = self.run;
-        run.setup.check_tables(&mut self.connection).await?;
+        run.check_tables(&mut self.connection).await?;
         self.update_routes().await?;
         self.watermarks.request_reset();
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, atomic::Ordering};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::activity::Activity;
+use super::{activity::Activity, registration::RegistrationState};
 use crate::{
     Error,
     relay::{
@@ -32,6 +32,7 @@ pub(crate) struct RunContext {
     pub(crate) sessions: Option<Arc<SharedSessions>>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) activity: Activity,
+    pub(crate) registration: RegistrationState,
     /// The first error after which a drain has continued.
     drain_error: Mutex<Option<Error>>,
     /// Marks the relay as running in its health state, until the last task and the last delivery have ended.
@@ -53,6 +54,7 @@ impl RunContext {
             sessions: setup.shared_sessions(),
             counters,
             activity: Activity::default(),
+            registration: RegistrationState::default(),
             drain_error: Mutex::default(),
             _running: setup.health_state.begin(),
         }

@@ -8,5 +8,6 @@ pub(super) mod lanes;
 pub(super) mod peers;
 pub(super) mod permits;
 pub(super) mod places;
+pub(super) mod registration;
 pub(super) mod tally;
 pub(super) mod wake;

@@ -110,6 +110,7 @@ pub(crate) async fn poll<P: Poller>(
                 health.note(P::OPERATION, Err(&error));
                 run.activity.busy(P::TASK);
                 task.recover(&error);
+                run.registration.doubt();
                 let pause = tokio::time::sleep(backoff.next());
                 let _ = stop.run_until_cancelled(pause).await;
             }
@@ -125,7 +126,7 @@ pub(crate) async fn before_claims(
     connection: &mut Connection,
     cutoff: &mut Option<DbTime>,
 ) -> Result<(), Error> {
-    run.setup.check_tables(connection).await?;
+    run.check_tables(connection).await?;
     if run.mode == Mode::Drain && cutoff.is_none() {
         let now = with_session!(connection, "reading the database's clock", |session| {
             session.now()

@@ -31,6 +31,9 @@ pub(crate) struct Heartbeat<'r> {
     due_at: Option<Instant>,
     /// Set for one heartbeat after a failure, so that a service file that the server refuses can't keep the relay out of the register.
     omits_service_file: bool,
+    /// Set for one heartbeat after the relay's row was gone. A restore that replaces one table after another may have reached the
+    /// subscribers only after the relay had registered them again.
+    joins_again: bool,
     /// Whether a heartbeat was attempted before. The first one has no traffic to report.
     has_begun: bool,
     /// The counts that the last heartbeat took for the history.
@@ -49,6 +52,7 @@ impl<'r> Heartbeat<'r> {
             tallies,
             due_at: (run.mode == Mode::Serve).then(Instant::now),
             omits_service_file: false,
+            joins_again: false,
             has_begun: false,
             unreported: None,
             activity: Vec::new(),
@@ -80,10 +84,15 @@ impl<'r> Heartbeat<'r> {
         let taken = std::mem::replace(&mut self.has_begun, true).then(|| self.tallies.take());
         let (figures, activity) = taken.unzip();
         self.activity = activity.unwrap_or_default();
+        self.run.setup.health_state.dead_letters.end_periods();
         let asked_at = Instant::now();
         let now = connection.check_server().await?;
         self.clock.read(now, asked_at);
         self.peers.shifts().clock = Some((now, Instant::now()));
+        if self.joins_again {
+            Box::pin(self.run.setup.subscribed.join(connection)).await?;
+            self.joins_again = false;
+        }
         self.unreported = figures;
         self.register(connection)
             .await
@@ -119,10 +128,32 @@ impl<'r> Heartbeat<'r> {
                 .filter(|_| !self.omits_service_file)
                 .map(ServiceFile::text),
         };
-        let sent = with_session!(connection, "registering the relay", |session| session
-            .heartbeat(run.id, &served, FORGET_AFTER));
+        let sent = Self::write(run, &served, &mut self.joins_again, connection).await;
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
         sent.map(|()| self.peers.has_reported(reports))
+    }
+
+    /// Writes the relay's row. If that has disappeared, first registers the subscribers and groups again.
+    async fn write(
+        run: &RunContext,
+        served: &Registration<'_>,
+        joins_again: &mut bool,
+        connection: &mut Connection,
+    ) -> Result<(), Error> {
+        if run.registration.has_row() {
+            if with_session!(connection, "registering the relay", |session| session
+                .heartbeat(run.id, served, FORGET_AFTER))?
+            {
+                return Ok(());
+            }
+            run.registration.doubt();
+            Box::pin(run.check_registration(connection)).await?;
+            *joins_again = true;
+        }
+        with_session!(connection, "registering the relay", |session| session
+            .register(run.id, served, FORGET_AFTER))?;
+        run.registration.row_written();
+        Ok(())
     }
 
     /// Adds the counts of the last heartbeat to the history, unless that was already done.

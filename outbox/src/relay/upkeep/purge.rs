@@ -89,7 +89,7 @@ impl Periodic for Purger<'_> {
         if self.may_hold_lock {
             // Release the lock, so that the next relay need not wait for it to expire. If this fails, the lock expires as usual.
             let _ = with_session!(connection, "releasing the maintenance lock", |session| {
-                session.acquire_lock(MAINTENANCE_LOCK, self.run.id, Duration::ZERO)
+                session.release_lock(MAINTENANCE_LOCK, self.run.id)
             });
         }
     }

@@ -35,6 +35,19 @@ impl dyn Session + '_ {
         )
     }
 
+    /// Releases the lock if this relay holds it. The hold ends in 1970, so that the lock stays free if the clock is set back.
+    pub(crate) async fn release_lock(
+        &mut self,
+        lock: &'static str,
+        relay: Uuid,
+    ) -> Result<(), sqlx::Error> {
+        retry!(self.patience(), "purge", async {
+            let db = self.executor(Access::Write).await?;
+            let release = SQL.statement("release_lock").bind(lock).bind(relay);
+            db.only(release).await.map(drop)
+        })
+    }
+
     /// Lists the routes that have rows in this state.
     pub(crate) async fn settled_routes(
         &mut self,

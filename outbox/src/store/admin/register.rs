@@ -112,6 +112,15 @@ impl Registration<'_> {
             .bind(serde_json::to_string(self.activity).ok())
     }
 
+    fn upsert(&self, relay: Uuid) -> Statement {
+        match self.service_file {
+            Some(file) => self
+                .statement("register_with_service_file", relay)
+                .bind(file),
+            None => self.statement("register", relay),
+        }
+    }
+
     /// The column `routes`: an object for each route, followed by one for each queue that is served in order.
     fn routes_json(&self) -> String {
         let routes = self.routes.iter().zip(self.reports);
@@ -148,30 +157,56 @@ impl Registration<'_> {
 }
 
 impl Executor<'_> {
+    /// Writes the relay's row, and deletes the relays that were not seen for `forget`.
+    ///
     /// Needs no transaction. On MySQL, two relays would deadlock in one, because each deletion scans the other relay's locked row.
-    pub(in crate::store) async fn heartbeat(
+    pub(in crate::store) async fn register(
         mut self,
         relay: Uuid,
         registration: &Registration<'_>,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
         let done = async {
-            // The service file can be large, so it is sent only if the row lacks it.
-            let has_file = SQL.statement("has_service_file").bind(relay);
-            let heartbeat = if let Some(file) = registration.service_file
-                && self.rows(has_file).await?.is_empty()
-            {
-                registration
-                    .statement("heartbeat_with_service_file", relay)
-                    .bind(file)
-            } else {
-                registration.statement("heartbeat", relay)
-            };
-            self.change(heartbeat).await?;
+            self.change(registration.upsert(relay)).await?;
             self.change(SQL.statement("forget").bind(forget)).await
         }
         .await;
         self.end(done).await.map(drop)
+    }
+
+    /// Like [`register`](Self::register), for a relay that has a row. Returns false, and changes nothing, if the row is gone.
+    pub(in crate::store) async fn heartbeat(
+        mut self,
+        relay: Uuid,
+        registration: &Registration<'_>,
+        forget: Duration,
+    ) -> Result<bool, sqlx::Error> {
+        let found = async {
+            if self
+                .change(registration.statement("heartbeat", relay))
+                .await?
+                == 0
+            {
+                return Ok(false);
+            }
+            // The service file can be large, so it is sent only if the row lacks it.
+            let has_file = SQL.statement("has_service_file").bind(relay);
+            if registration.service_file.is_some() && self.rows(has_file).await?.is_empty() {
+                self.change(registration.upsert(relay)).await?;
+            }
+            self.change(SQL.statement("forget").bind(forget)).await?;
+            Ok(true)
+        }
+        .await;
+        self.end(found).await
+    }
+
+    /// Whether the relay has a row, however old.
+    pub(in crate::store) async fn has_relay(self, relay: Uuid) -> Result<bool, sqlx::Error> {
+        let rows = self
+            .only(SQL.statement("is_registered").bind(relay))
+            .await?;
+        Ok(!rows.is_empty())
     }
 
     pub(in crate::store) async fn live_relays(self) -> Result<Vec<LiveRelay>, sqlx::Error> {

@@ -146,29 +146,33 @@ impl Session for Connected {
         .await
     }
 
-    async fn heartbeat(
+    async fn register(
         &mut self,
         relay: Uuid,
         registration: &Registration<'_>,
         _: Duration,
     ) -> Result<(), sqlx::Error> {
-        let entry = LiveRelay {
-            id: relay,
-            ordered: registration.ordered.iter().map(Queue::owned).collect(),
-            claims: registration.routes.iter().map(Route::owned).collect(),
-            reports: registration.reports.to_vec(),
-            seen: Duration::ZERO,
-            started_at: SystemTime::UNIX_EPOCH,
-            routes: Vec::new(),
-            unavailable: Vec::new(),
-            host: None,
-            build: None,
-            endpoints: Vec::new(),
-            activity: Vec::new(),
-            name: None,
-        };
+        let entry = entry_of(relay, registration);
         self.run(|table| drop(table.relays.insert(relay, (table.now, entry.clone()))))
             .await
+    }
+
+    async fn is_registered(&mut self, relay: Uuid) -> Result<bool, sqlx::Error> {
+        self.run(|table| table.relays.contains_key(&relay)).await
+    }
+
+    async fn heartbeat(
+        &mut self,
+        relay: Uuid,
+        registration: &Registration<'_>,
+        _: Duration,
+    ) -> Result<bool, sqlx::Error> {
+        let entry = entry_of(relay, registration);
+        self.run(|table| {
+            let row = table.relays.get_mut(&relay);
+            row.map(|row| *row = (table.now, entry.clone())).is_some()
+        })
+        .await
     }
 
     async fn live_relays(&mut self) -> Result<Vec<LiveRelay>, sqlx::Error> {
@@ -349,5 +353,23 @@ impl Session for Connected {
                 .collect()
         })
         .await
+    }
+}
+
+fn entry_of(relay: Uuid, registration: &Registration<'_>) -> LiveRelay {
+    LiveRelay {
+        id: relay,
+        ordered: registration.ordered.iter().map(Queue::owned).collect(),
+        claims: registration.routes.iter().map(Route::owned).collect(),
+        reports: registration.reports.to_vec(),
+        seen: Duration::ZERO,
+        started_at: SystemTime::UNIX_EPOCH,
+        routes: Vec::new(),
+        unavailable: Vec::new(),
+        host: None,
+        build: None,
+        endpoints: Vec::new(),
+        activity: Vec::new(),
+        name: None,
     }
 }

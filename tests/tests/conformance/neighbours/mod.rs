@@ -6,6 +6,7 @@ mod logical_replica;
 mod mysql_locks;
 mod mysql_settings;
 mod mysql_snapshots;
+mod restores;
 mod sqlite;
 
 use outbox_tests::Db;

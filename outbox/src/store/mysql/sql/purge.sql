@@ -85,6 +85,9 @@ SELECT holder FROM `outbox_locks` WHERE name = ?1;
 INSERT INTO `outbox_locks` (holder, held_until, name) VALUES (?2, (UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND),
     ?1);
 
+-- name: release_lock
+UPDATE `outbox_locks` SET held_until = TIMESTAMP'1970-01-01 00:00:00' WHERE name = ?1 AND holder = ?2;
+
 -- name: has_inbox
 SELECT 1 FROM information_schema.tables WHERE table_schema = IFNULL(?1, DATABASE()) AND table_name = ?2;
 

@@ -1,4 +1,14 @@
 -- name: heartbeat
+-- Binds the same as `register`, and changes no row if the relay's is gone.
+UPDATE `outbox_relays`
+SET seen_at = UTC_TIMESTAMP(6), routes = ?2, knows = ?3, name = ?4, unavailable = ?5, host = ?6, build = ?7,
+    endpoints = ?8, activity = ?9
+WHERE id = ?1;
+
+-- name: is_registered
+SELECT 1 FROM `outbox_relays` WHERE id = ?1;
+
+-- name: register
 INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, host, build, endpoints, activity)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5,
@@ -7,7 +17,7 @@ ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, una
 -- name: has_service_file
 SELECT 1 FROM `outbox_relays` WHERE id = ?1 AND service_file IS NOT NULL;
 
--- name: heartbeat_with_service_file
+-- name: register_with_service_file
 -- Repeating the last parameter would send the file twice, which could exceed `max_allowed_packet`.
 INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)

@@ -127,6 +127,9 @@ ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded
 WHERE held.holder = excluded.holder OR held.held_until <= statement_timestamp()
 RETURNING held.name;
 
+-- name: release_lock
+UPDATE "public"."outbox_locks" SET held_until = timestamptz 'epoch' WHERE name = $1 AND holder = $2;
+
 -- name: has_inbox
 -- Returns a row if the inbox exists and this role may purge it. Selecting from a table refreshes the session's catalog cache, so
 -- that it sees tables created by other sessions.

@@ -1,4 +1,14 @@
 -- name: heartbeat
+-- Binds the same as `register`, and changes no row if the relay's is gone.
+UPDATE "public"."outbox_relays"
+SET seen_at = clock_timestamp(), routes = $2::jsonb, knows = $3, name = $4, unavailable = $5::jsonb, host = $6, build = $7,
+    endpoints = $8::jsonb, activity = $9::jsonb
+WHERE id = $1;
+
+-- name: is_registered
+SELECT 1 FROM "public"."outbox_relays" WHERE id = $1;
+
+-- name: register
 INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity)
 VALUES ($1, $2::jsonb, $3, $4, $5::jsonb, $6, $7, $8::jsonb, $9::jsonb)
 ON CONFLICT (id) DO UPDATE
@@ -8,7 +18,7 @@ SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows
 -- name: has_service_file
 SELECT 1 FROM "public"."outbox_relays" WHERE id = $1 AND service_file IS NOT NULL;
 
--- name: heartbeat_with_service_file
+-- name: register_with_service_file
 INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
 VALUES ($1, $2::jsonb, $3, $4, $5::jsonb, $6, $7, $8::jsonb, $9::jsonb, $10)
 ON CONFLICT (id) DO UPDATE

@@ -109,6 +109,9 @@ ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded
 WHERE held.holder = excluded.holder OR held.held_until
     <= {{now}};
 
+-- name: release_lock
+UPDATE "main"."outbox_locks" SET held_until = 0 WHERE name = ?1 AND holder = ?2;
+
 -- name: has_inbox
 SELECT 1 FROM "main".sqlite_schema WHERE type = 'table' AND '"' || name || '"' = '"outbox_inbox"';
 

@@ -1,4 +1,14 @@
 -- name: heartbeat
+-- Binds the same as `register`, and changes no row if the relay's is gone.
+UPDATE "main"."outbox_relays"
+SET seen_at = {{now}}, routes = ?2, knows = ?3, name = ?4, unavailable = ?5, host = ?6, build = ?7,
+    endpoints = ?8, activity = ?9
+WHERE id = ?1;
+
+-- name: is_registered
+SELECT 1 FROM "main"."outbox_relays" WHERE id = ?1;
+
+-- name: register
 INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 ON CONFLICT (id) DO UPDATE
@@ -8,7 +18,7 @@ SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows
 -- name: has_service_file
 SELECT 1 FROM "main"."outbox_relays" WHERE id = ?1 AND service_file IS NOT NULL;
 
--- name: heartbeat_with_service_file
+-- name: register_with_service_file
 INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
 ON CONFLICT (id) DO UPDATE

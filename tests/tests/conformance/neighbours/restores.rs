@@ -1,0 +1,219 @@
+//! A database that is reset, restored or set back in time, beside a running relay or between two runs.
+
+use std::{
+    io::Write as _,
+    process::{Command, Stdio},
+};
+
+use outbox::{Health, Retention, Router};
+use outbox_tests::{
+    Db, Recorder, each, eventually, on_every_database,
+    recorder::{MIXED, OrderedTask, Task},
+    relay,
+    team::{ALL, PLAIN, Team, once},
+    trace::listened,
+    wait::{HARDLY_EVER, LONG, millis, secs},
+};
+
+use crate::support::{all_delivered, drained, subscribers, troubled};
+
+on_every_database! {
+    unpooled: [
+        a_relay_registers_its_subscribers_and_groups_again_after_a_reset,
+        released_lanes_and_locks_stay_free_when_the_clock_is_set_back,
+    ],
+    servers: [
+        a_relay_that_reconnects_to_a_reset_database_registers_before_it_claims,
+        an_outage_undoes_no_unsubscribe,
+    ],
+    // The server's tools need a direct connection.
+    direct: [a_dump_is_restored_beside_a_running_relay],
+    mariadb: [a_dump_is_restored_beside_a_running_relay],
+}
+
+#[outbox::message(topic = "lab.opened", ordered(group = "door"))]
+struct Opened {
+    #[outbox(key)]
+    door: u8,
+}
+
+#[outbox::message(topic = "lab.closed", ordered(group = "door"))]
+struct Closed {
+    #[outbox(key)]
+    door: u8,
+}
+
+#[outbox::handler]
+async fn opened(_: Opened) {}
+
+#[outbox::handler]
+async fn closed(_: Closed) {}
+
+static WITH_GROUP: Router<Team> = outbox::router![..ALL, opened, closed];
+
+/// Leaves the tables as a migration creates them.
+async fn reset(db: &Db) {
+    let mut tx = db.begin().await;
+    for table in ["lanes", "topics", "subscribers", "relays"] {
+        tx.execute(&format!("DELETE FROM outbox_{table}")).await;
+    }
+    tx.commit().await;
+}
+
+async fn has_heartbeat(db: &Db) {
+    let recent = format!(
+        "SELECT count(*) FROM outbox_relays WHERE seen_at > {}",
+        db.ago(secs(60))
+    );
+    eventually(LONG, || db.scalar(&recent), |relays| *relays == 1).await;
+}
+
+async fn a_relay_registers_its_subscribers_and_groups_again_after_a_reset(db: Db) {
+    let ((), log) = listened(move || async move {
+        let (db, team) = (db.reopened().await, Team::succeeding());
+        let relay = relay!(db, WITH_GROUP, team).spawn();
+        has_heartbeat(&db).await;
+        reset(&db).await;
+        has_heartbeat(&db).await;
+        db.publish(&Task::named("later")).await;
+        all_delivered(&db).await;
+        assert_eq!(team.starts(), [(); 3].map(|()| once(&["later"])));
+        let grouped = "SELECT count(*) FROM outbox_topics WHERE order_group = 'door'";
+        assert_eq!(db.scalar(grouped).await, 2);
+        relay.shutdown().await.expect("stops");
+    })
+    .await;
+    let lines = log.iter().filter(|line| line.contains("reset or restored"));
+    assert_eq!(lines.count(), 1, "{log:#?}");
+}
+
+async fn a_relay_that_reconnects_to_a_reset_database_registers_before_it_claims(db: Db) {
+    let ((distant, proxy), team) = (db.behind_a_proxy().await, Team::succeeding());
+    let relay = relay!(distant, ALL, team).spawn();
+    has_heartbeat(&db).await;
+    proxy.refuse();
+    eventually(LONG, async || proxy.open(), |open| *open == 0).await;
+    reset(&db).await;
+    db.publish(&Task::named("first")).await;
+    proxy.admit();
+    all_delivered(&db).await;
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&["first"])));
+    relay.shutdown().await.expect("stops");
+}
+
+async fn an_outage_undoes_no_unsubscribe(db: Db) {
+    let (distant, proxy) = db.behind_a_proxy().await;
+    let relay = relay!(distant, ALL, Team::succeeding()).spawn();
+    has_heartbeat(&db).await;
+    proxy.refuse();
+    troubled(&relay, "").await;
+    let long_ago = db.ago(secs(3_600));
+    db.execute(&format!("UPDATE outbox_relays SET seen_at = {long_ago}"))
+        .await;
+    each!(db, pool => db.outbox().unsubscribe(pool, "lab.task@search").await).expect("ends");
+    let left = subscribers(&db).await;
+    proxy.admit();
+    has_heartbeat(&db).await;
+    db.publish(&Task::named("later")).await;
+    all_delivered(&db).await;
+    assert_eq!(subscribers(&db).await, left);
+    assert!(left.iter().all(|queue| !queue.contains("search")));
+    relay.shutdown().await.expect("stops");
+}
+
+/// The server's own programs for a dump and for running SQL, with their arguments for this database.
+fn tools(db: &Db) -> [Command; 2] {
+    let ((host, port), url) = (db.server(), db.url());
+    if let Db::Postgres(_) = db {
+        let [mut dump, mut client] = ["pg_dump", "psql"].map(outbox_tests::server::postgres_tool);
+        dump.args(["--clean", &url]);
+        client.args(["--quiet", "--set=ON_ERROR_STOP=1", &url]);
+        return [dump, client];
+    }
+    let (_, name) = url.rsplit_once('/').expect("the URL names a database");
+    ["mariadb-dump", "mariadb"].map(|program| {
+        let mut command = Command::new(program);
+        command.args([
+            "--no-defaults",
+            "-uroot",
+            "-h",
+            &host,
+            "-P",
+            &port.to_string(),
+            name,
+        ]);
+        command
+    })
+}
+
+/// The backup is from before the deploy of two subscribers.
+async fn a_dump_is_restored_beside_a_running_relay(db: Db) {
+    drained(&relay!(db, PLAIN, Team::succeeding())).await;
+    let [mut dump, mut client] = tools(&db);
+    let backup = dump.output().expect("the dump runs");
+    assert!(backup.status.success(), "{backup:?}");
+    let team = Team::succeeding();
+    let relay = relay!(db, ALL, team).spawn();
+    has_heartbeat(&db).await;
+
+    let restore = move || {
+        let client = client.stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut client = client.spawn().expect("the client runs");
+        let mut input = client.stdin.take().expect("it is piped");
+        let backup = String::from_utf8(backup.stdout).expect("the dump is text");
+        // The pauses let the relay meet the tables in every state.
+        for part in backup.split_inclusive("\n\n") {
+            input.write_all(part.as_bytes()).expect("the client reads");
+            std::thread::sleep(millis(40));
+        }
+        drop(input);
+        client.wait().expect("the client ends")
+    };
+    let restored = tokio::task::spawn_blocking(restore).await;
+    assert!(restored.expect("no panic").success());
+
+    eventually(2 * LONG, || subscribers(&db), |queues| queues.len() == 3).await;
+    db.publish(&Task::named("later")).await;
+    all_delivered(&db).await;
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&["later"])));
+    eventually(
+        LONG,
+        async || relay.health(),
+        |health| *health == Health::Live,
+    )
+    .await;
+    relay.shutdown().await.expect("stops");
+}
+
+/// Moves the stored times an hour ahead, which is how they look after the clock has been set back.
+async fn released_lanes_and_locks_stay_free_when_the_clock_is_set_back(db: Db) {
+    let start = async || {
+        let retention = Retention::new().inbox(HARDLY_EVER);
+        relay!(db, MIXED, Recorder::succeeding(); retention(retention)).spawn()
+    };
+    let held = async |table: &str| {
+        let now = db.now();
+        db.scalar(&format!(
+            "SELECT count(*) FROM {table} WHERE held_until > {now}"
+        ))
+        .await
+    };
+    let relay = start().await;
+    let both = async || (held("outbox_lanes").await, held("outbox_locks").await);
+    eventually(2 * LONG, both, |held| *held == (16, 1)).await;
+    relay.shutdown().await.expect("stops");
+    let hour = db.pick("interval '1 hour'", "INTERVAL 1 HOUR", "3600000");
+    for table in ["outbox_lanes", "outbox_locks"] {
+        db.execute(&format!(
+            "UPDATE {table} SET held_until = held_until + {hour}"
+        ))
+        .await;
+    }
+    assert_eq!(both().await, (0, 0));
+
+    let relay = start().await;
+    let (name, number) = ("key".to_owned(), 1);
+    db.publish(&OrderedTask { name, number }).await;
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+}
