@@ -117,6 +117,11 @@ fn relays_keep_good_messages_moving_on_an_ordinary_day() {
 }
 
 #[test]
+fn relays_keep_good_messages_alive_beside_broken_replicas() {
+    run_seeds(2, ordinary_day::with_broken_replicas);
+}
+
+#[test]
 fn relays_keep_the_order_of_a_group() {
     run_seeds(30, groups::run);
 }

@@ -216,9 +216,8 @@ fn the_lane_of_an_unavailable_key_moves_ever_more_rarely() {
 }
 
 /// The broken replicas never step back, and the bad messages make the sound one offer lanes too.
-#[test]
-fn broken_replicas_kill_no_good_message_among_bad_ones() {
-    RANDOM.set(Some(first_seed()));
+pub(super) fn with_broken_replicas(seed: u64) {
+    RANDOM.set(Some(seed));
     for broken in [1, 2] {
         let mut fleet = fleet(&[ORDERED], broken + 1, one_in(2));
         let defects = (1..=broken).map(|id| (id, Defect::Errors));

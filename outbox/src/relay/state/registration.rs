@@ -20,7 +20,7 @@ pub(crate) struct RegistrationState {
     /// Whether a heartbeat has ever written the relay's row.
     has_row: AtomicBool,
     /// Counts the reasons for a check, apart from the interruptions of connections.
-    doubts: AtomicU64,
+    requests: AtomicU64,
     /// How many reasons of both kinds the checks have settled.
     settled: AtomicU64,
     /// Whether the current absence of the row has been logged.
@@ -38,8 +38,8 @@ impl RegistrationState {
     }
 
     /// Makes the tasks look for the relay's row before they next claim.
-    pub(crate) fn doubt(&self) {
-        self.doubts.fetch_add(1, SeqCst);
+    pub(crate) fn request_check(&self) {
+        self.requests.fetch_add(1, SeqCst);
     }
 }
 
@@ -59,7 +59,7 @@ impl RunContext {
         if !state.has_row() {
             return Ok(());
         }
-        let reasons = connection.interruptions().await? + state.doubts.load(SeqCst);
+        let reasons = connection.interruptions().await? + state.requests.load(SeqCst);
         if reasons > state.settled.load(SeqCst) {
             Box::pin(self.join_if_missing(connection)).await?;
             state.settled.fetch_max(reasons, SeqCst);

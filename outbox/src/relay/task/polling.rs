@@ -110,7 +110,7 @@ pub(crate) async fn poll<P: Poller>(
                 health.note(P::OPERATION, Err(&error));
                 run.activity.busy(P::TASK);
                 task.recover(&error);
-                run.registration.doubt();
+                run.registration.request_check();
                 let pause = tokio::time::sleep(backoff.next());
                 let _ = stop.run_until_cancelled(pause).await;
             }

@@ -146,7 +146,7 @@ impl<'r> Heartbeat<'r> {
             {
                 return Ok(());
             }
-            run.registration.doubt();
+            run.registration.request_check();
             Box::pin(run.check_registration(connection)).await?;
             *joins_again = true;
         }

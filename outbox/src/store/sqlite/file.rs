@@ -82,7 +82,7 @@ impl LastOpened {
             }) if identity(path) != *file && identity(&log_of(path)) == *log => {
                 Err(Error::config(format!(
                     "the SQLite file was replaced, but the old file's log is still there, and would corrupt it; stop every program that \
-                     uses the file, delete `{0}-wal` and `{0}-shm`, and start the programs again",
+                     uses the file, delete `{0}-wal` and `{0}-shm`, put a fresh copy of the backup in place, and start the programs again",
                     path.display()
                 )))
             }

@@ -86,12 +86,15 @@ async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
         db.execute("ANALYZE TABLE outbox").await;
         db.insert_tasks(TASK, messages).await;
         db.insert_tasks("lab.unknown", messages).await;
+        let asked_before = status(&db, "QUESTIONS").await;
         let before = status(&db, "HANDLER_READ_RND_NEXT").await;
         let counts = relay!(db, TASKS, Recorder::succeeding()).drain().await;
         assert_eq!(counts.expect("drains").delivered, messages as u64);
         // Allow for scans of the lists that are passed as JSON, and for the status query itself.
         let scanned = status(&db, "HANDLER_READ_RND_NEXT").await - before;
-        let listed = i64::try_from(messages).expect("a small number") * 4;
+        // The end of each list counts as a read too, and a busy machine makes the lists shorter.
+        let statements = status(&db, "QUESTIONS").await - asked_before;
+        let listed = i64::try_from(messages).expect("a small number") * 4 + statements;
         assert!(
             scanned <= listed + 3_000,
             "{scanned} rows were read one after the other by a drain of {messages}"

@@ -10,7 +10,7 @@ use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{MIXED, OrderedTask, Task},
     relay,
-    team::{ALL, PLAIN, Team, once},
+    team::{ALL, MAILER, Team, once},
     trace::listened,
     wait::{HARDLY_EVER, LONG, millis, secs},
 };
@@ -146,9 +146,9 @@ fn tools(db: &Db) -> [Command; 2] {
     })
 }
 
-/// The backup is from before the deploy of two subscribers.
+/// The backup is from before the deploy of two of the three subscribers.
 async fn a_dump_is_restored_beside_a_running_relay(db: Db) {
-    drained(&relay!(db, PLAIN, Team::succeeding())).await;
+    drained(&relay!(db, MAILER, Team::succeeding())).await;
     let [mut dump, mut client] = tools(&db);
     let backup = dump.output().expect("the dump runs");
     assert!(backup.status.success(), "{backup:?}");

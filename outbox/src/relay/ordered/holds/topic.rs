@@ -154,8 +154,8 @@ impl TopicHolds {
         let mut held: Vec<_> = (0..LANES)
             .filter(|lane| self.lanes[*lane].is_in_order())
             .collect();
-        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them. The lane
-        // that came last stays, because a peer may have offered it.
+        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them. In a tie, the
+        // lane that came last stays, because a peer may have offered it.
         let newest = held
             .iter()
             .copied()

@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::{
-    offers::Offers,
+    offers::{Cause, Offers},
     series::{ONSET, Series},
 };
 use crate::{
@@ -211,26 +211,28 @@ impl StepBack {
         let own_attempts =
             (row.max_attempts / 2).min(if self.succeeded_at.is_some() { 5 } else { 2 });
         let lasts = self.offer_lasts;
-        let mut is_offered = false;
         if let Some(series) = self.series.as_mut().filter(|_| has_promising_peer) {
-            is_offered = match row.subject {
+            let is_offered = match row.subject {
                 _ if series.trial_at().is_some() => return series.admits_trial(row, now),
                 Subject::Message(_) => series.offers_row(row, own_attempts, lasts, now),
                 Subject::Key(key) if series.offers_lanes(lasts, now) => {
-                    self.offers.offer_lane(key.lane(), false, now)
+                    self.offers.offer_lane(key.lane(), Cause::Outages, now)
                 }
                 Subject::Key(_) => {
                     series.doubts(row, own_attempts) && self.offers.offer(row, true, now)
                 }
             };
+            if is_offered {
+                return false;
+            }
         }
+        // Any success ends the series. The message's own record outlasts it, and protects the message on a relay that partly works.
         let may_succeed = |peer: &Peer| {
             !peer.has_stepped_back
                 && peer.failing != FailingMessages::Several
                 && peer.versions.contains(&row.version)
         };
-        // Any success ends the series, but not the message's own record.
-        !(is_offered || (self.peers.iter().any(may_succeed) && self.offers.offer(row, false, now)))
+        !(self.peers.iter().any(may_succeed) && self.offers.offer(row, false, now))
     }
 
     /// Whether the relay remembers a failure of this message.
@@ -260,7 +262,7 @@ impl StepBack {
         Some(now) < self.trial_at() || self.version_of_peer(now).is_some()
     }
 
-    /// Whether too few messages fail to say anything about the relay. It then keeps serving a declined lane while a call keeps that from leaving.
+    /// Whether too few messages fail to say anything about the relay. It then keeps serving a declined lane while a call keeps the lane from leaving.
     pub(crate) fn may_be_sound(&self, now: Instant) -> bool {
         !self.series.as_ref().is_some_and(Series::has_several)
             && !self.offers.insists(now)

@@ -27,9 +27,12 @@ const OUTAGES: u32 = 4;
 /// row to the peers for most of the time. A longer pause would slow a sound relay that has a few bad messages.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the relay avoids a lane that a peer has taken from it. A peer with an outage can hold the lane for a minute before it offers
-/// the lane in turn, and there may be several such peers.
-const AVOIDED_FOR: Duration = Duration::from_secs(300);
+/// How long the relay avoids a lane that a peer has taken, if an outage caused the offer. A peer with an outage can hold the lane for a
+/// minute before it offers the lane in turn, and there may be several such peers.
+///
+/// After other offers the time is only `DECLINED_FOR`. A sound relay offers lanes too, for bad messages. If it avoided them for minutes, it
+/// would have no head start on two broken relays that pass a lane back and forth, and they would use up a good message's attempts.
+const AVOIDED_AFTER_OUTAGE: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) struct Offers {
@@ -61,13 +64,19 @@ struct Record {
 /// The latest offer of a lane.
 #[derive(Debug, Clone, Copy)]
 enum LaneOffer {
-    /// No peer has the lane yet. It is urgent if the lane has failed to leave for an earlier attempt of the message.
-    Open {
-        since: Instant,
-        is_urgent: bool,
-    },
-    Taken(Instant),
+    /// No peer has the lane yet.
+    Open(Instant, Cause),
+    Taken(Instant, Cause),
     TakenBack(Instant),
+}
+
+/// Why a lane is offered. If there are several causes, the last one of these counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Attempts,
+    Outages,
+    /// The lane has failed to leave for an earlier attempt of the message.
+    Urgent,
 }
 
 impl Offers {
@@ -104,9 +113,16 @@ impl Offers {
             offer: None,
             kept_attempt: None,
         });
-        if record.offer.take().is_some() && record.outages > 0 {
+        if let Some((_, since)) = record.offer.take().filter(|_| record.outages > 0) {
             record.outages = 0;
-            record.most_outages = record.most_outages.saturating_mul(OUTAGES);
+            // An offer counts only if a peer has had the message, or a busy lane could keep it here for hours.
+            let has_left = match call.subject {
+                Subject::Message(_) => true,
+                Subject::Key(key) => was_taken(self.lanes[key.lane()], since),
+            };
+            if has_left {
+                record.most_outages = record.most_outages.saturating_mul(OUTAGES);
+            }
         }
         match call.outage {
             Some(_) => record.outages += 1,
@@ -128,8 +144,8 @@ impl Offers {
 
     /// Whether this attempt is left to the peers. If so, the row has to be released.
     ///
-    /// `is_doubted` is true if nothing has succeeded here since the message failed. It is then offered whatever its record says, and
-    /// for as long as its lane takes to leave.
+    /// `is_doubted` is true if nothing has succeeded here since the message failed. It is then offered without further attempts, or
+    /// after a quarter of its outages, and for as long as its lane takes to leave.
     pub(super) fn offer(&mut self, row: Candidate, is_doubted: bool, now: Instant) -> bool {
         let has_several = self.open_lanes(now).count() >= SEVERAL;
         let record = self.newer.get_mut(&row.message);
@@ -156,42 +172,46 @@ impl Offers {
             Subject::Message(_) => return false,
             Subject::Key(key) => key.lane(),
         };
-        if matches!(self.lanes[lane], Some(LaneOffer::Taken(at)) if at >= since) {
+        let cause = match record.kept_attempt {
+            Some(kept) if kept != row.attempt => Cause::Urgent,
+            _ if record.outages > 0 => Cause::Outages,
+            _ => Cause::Attempts,
+        };
+        if was_taken(self.lanes[lane], since) {
             return false;
         }
         // A lane leaves only when it has no call in flight, and its other keys wait for that. A call may be slow or hang, so the first
         // offer gives up soon, and costs the message one attempt. The next one waits longer.
-        let is_urgent = record.kept_attempt.is_some_and(|kept| kept != row.attempt);
-        let patience = match is_urgent || has_several {
+        let patience = match cause == Cause::Urgent || has_several {
             true => DECLINED_FOR,
             false => 2 * self.lasts,
         };
         if is_doubted || now < since + patience {
-            return self.offer_lane(lane, is_urgent, now);
+            return self.offer_lane(lane, cause, now);
         }
         record.kept_attempt.get_or_insert(row.attempt);
-        self.lanes[lane].take_if(|offer| matches!(offer, LaneOffer::Open { .. }));
+        self.lanes[lane]
+            .take_if(|offer| matches!(offer, LaneOffer::Open(_, open) if *open <= cause));
         false
     }
 
     /// Offers the lane, unless the last offer has found no taker a short time ago. Returns whether it is offered.
-    pub(super) fn offer_lane(&mut self, lane: usize, is_urgent: bool, now: Instant) -> bool {
-        let is_urgent = match self.lanes[lane] {
+    pub(super) fn offer_lane(&mut self, lane: usize, cause: Cause, now: Instant) -> bool {
+        let open = match self.lanes[lane] {
             Some(LaneOffer::TakenBack(at)) if now < at + ALIVE => return false,
-            Some(offer) => is_urgent || offer.urgency(now) == Some(true),
-            None => is_urgent,
+            offer => offer.and_then(|offer| offer.open_cause(now)),
         };
-        self.lanes[lane] = Some(LaneOffer::Open {
-            since: now,
-            is_urgent,
-        });
+        self.lanes[lane] = Some(LaneOffer::Open(
+            now,
+            open.map_or(cause, |open| open.max(cause)),
+        ));
         true
     }
 
     /// Records that a peer holds this lane.
     pub(super) fn peer_holds(&mut self, lane: usize, now: Instant) {
-        if let Some(offer @ LaneOffer::Open { .. }) = &mut self.lanes[lane] {
-            *offer = LaneOffer::Taken(now);
+        if let Some(LaneOffer::Open(_, cause)) = self.lanes[lane] {
+            self.lanes[lane] = Some(LaneOffer::Taken(now, cause));
         }
     }
 
@@ -202,21 +222,25 @@ impl Offers {
 
     pub(super) fn stance(&self, lane: usize, now: Instant) -> LaneStance {
         match self.lanes[lane] {
-            Some(offer) if offer.urgency(now).is_some() => LaneStance::Declined,
-            Some(LaneOffer::Taken(at)) if now < at + AVOIDED_FOR => LaneStance::Avoided,
+            Some(offer) if offer.open_cause(now).is_some() => LaneStance::Declined,
+            Some(LaneOffer::Taken(at, _)) if now < at + DECLINED_FOR => LaneStance::Avoided,
+            Some(LaneOffer::Taken(at, Cause::Outages)) if now < at + AVOIDED_AFTER_OUTAGE => {
+                LaneStance::Avoided
+            }
             _ => LaneStance::Wanted,
         }
     }
 
-    /// For each lane that is offered, whether that is urgent.
-    fn open_lanes(&self, now: Instant) -> impl Iterator<Item = bool> {
+    /// The cause of each open offer of a lane.
+    fn open_lanes(&self, now: Instant) -> impl Iterator<Item = Cause> {
         let offers = self.lanes.iter().flatten();
-        offers.filter_map(move |offer| offer.urgency(now))
+        offers.filter_map(move |offer| offer.open_cause(now))
     }
 
     /// Whether the offered lanes should leave however long their calls take. With several of them, the relay is probably at fault.
     pub(super) fn insists(&self, now: Instant) -> bool {
-        self.open_lanes(now).count() >= SEVERAL || self.open_lanes(now).any(|is_urgent| is_urgent)
+        self.open_lanes(now).count() >= SEVERAL
+            || self.open_lanes(now).any(|cause| cause == Cause::Urgent)
     }
 
     pub(super) fn paused_until(&self) -> Option<Instant> {
@@ -231,11 +255,15 @@ impl Offers {
 }
 
 impl LaneOffer {
-    /// Whether the offer is urgent, or `None` if it is over.
-    fn urgency(self, now: Instant) -> Option<bool> {
+    /// Returns `None` if the offer is over.
+    fn open_cause(self, now: Instant) -> Option<Cause> {
         match self {
-            Self::Open { since, is_urgent } if now < since + DECLINED_FOR => Some(is_urgent),
+            Self::Open(since, cause) if now < since + DECLINED_FOR => Some(cause),
             _ => None,
         }
     }
+}
+
+fn was_taken(offer: Option<LaneOffer>, since: Instant) -> bool {
+    matches!(offer, Some(LaneOffer::Taken(at, _)) if at >= since)
 }

@@ -132,8 +132,8 @@ fn a_message_is_offered_once_it_has_failed_often_enough() {
         ("three outages",                  &[Peers(1), Outages(1, 3), Succeeds],                 1, RUNS),
         ("four outages",                   &[Peers(1), Outages(1, 4), Succeeds],                 1, OFFERED),
         ("an outage without a success",    &[IdlePeer, Outages(1, 3)],                           1, OFFERED),
-        ("15 outages after an offer",      &[Peers(1), Outages(1, 4), Succeeds, Offers(1, 1), Outages(1, 15), Succeeds], 1, RUNS),
-        ("16 outages after an offer",      &[Peers(1), Outages(1, 4), Succeeds, Offers(1, 1), Outages(1, 16), Succeeds], 1, OFFERED),
+        ("15 outages after an offer",      &[Peers(1), Outages(1, 4), Succeeds, Offers(1, 1), PeerTakesLane, Outages(1, 15), Succeeds], 1, RUNS),
+        ("16 outages after an offer",      &[Peers(1), Outages(1, 4), Succeeds, Offers(1, 1), PeerTakesLane, Outages(1, 16), Succeeds], 1, OFFERED),
     ];
     for is_ordered in [false, true] {
         for (name, events, attempt, expected) in cases {
@@ -159,7 +159,7 @@ fn an_offer_ends_when_a_peer_has_had_its_chance() {
         ("the attempt has come back",        &[PeerTakesLane],                             6, RUNS,    Avoided),
         ("a later attempt has come back",    &[PeerTakesLane, Wait(9)],                    9, OFFERED, Declined),
         ("the only peer has the lane",       &[PeerTakesLane, Peers(1)],                   6, RUNS,    Wanted),
-        ("the lane left long ago",           &[PeerTakesLane, Wait(300)],                  6, RUNS,    Wanted),
+        ("the lane left long ago",           &[PeerTakesLane, Wait(20)],                   6, RUNS,    Wanted),
         ("the peers have gone",              &[Peers(0)],                                  6, RUNS,    Wanted),
         ("no peer has taken the lane",       &[TakesLaneBack, Wait(29)],                   7, RUNS,    Wanted),
         ("that was a while ago",             &[TakesLaneBack, Wait(30)],                   7, OFFERED, Declined),
@@ -193,6 +193,20 @@ fn an_offer_that_calls_have_defeated_once_waits_longer_the_next_time() {
     assert!(!rig.relay.may_be_sound(rig.now));
     rig.apply(Wait(1));
     assert_eq!(rig.admits(1, 7), RUNS);
+}
+
+#[test]
+fn an_offer_for_outages_becomes_rarer_only_if_the_lane_has_left() {
+    let offered = [Peers(2), Outages(1, 4), Succeeds, Offers(1, 1)];
+    for (then, admits, stance) in [
+        (Wait(20), OFFERED, Declined),
+        (PeerTakesLane, RUNS, Avoided),
+    ] {
+        let later = [then, Wait(60), Outages(1, 4), Succeeds];
+        let mut rig = Rig::after(&[offered, later].concat(), true);
+        let decided = (rig.admits(1, 1), rig.relay.lanes(rig.now)[key(1).lane()]);
+        assert_eq!(decided, (admits, stance), "{then:?}");
+    }
 }
 
 #[test]
