@@ -99,6 +99,25 @@ impl Build {
         Ok(build)
     }
 
+    /// Gives each schema without `x-serde` that of an otherwise equal schema of another build. Files of earlier releases lack it.
+    #[must_use]
+    pub fn with_notes_of(&self, other: &Self) -> Self {
+        let Service {
+            publishes, reads, ..
+        } = &other.service;
+        let read = reads.iter().flat_map(|reader| &reader.versions);
+        let noted = Vec::from_iter(publishes.iter().chain(read).filter(|one| one.has_notes()));
+        let mut build = self.clone();
+        let Service {
+            publishes, reads, ..
+        } = &mut build.service;
+        let read = reads.iter_mut().flat_map(|reader| &mut reader.versions);
+        for schema in publishes.iter_mut().chain(read) {
+            noted.iter().for_each(|other| schema.adopt_notes(other));
+        }
+        build
+    }
+
     fn verify(&self) -> Result<(), String> {
         let Service {
             publishes, reads, ..

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{Catalogue, identifier};
-use crate::schema::{Schema, walk};
+use crate::schema::{Schema, reading::notes, walk};
 
 impl Catalogue<'_> {
     /// Renders an AsyncAPI 3.0 document, with a channel for each topic. Each operation has its service's name as a tag.
@@ -69,6 +69,7 @@ fn message(schema: &Schema, place: &str) -> Value {
     // AsyncAPI's schemas are based on draft 7, and `#` in a reference means the whole document.
     walk::each(&mut payload, &mut |keywords| {
         keywords.remove("$schema");
+        keywords.remove(notes::KEYWORD);
         let is_tuple = keywords.contains_key("prefixItems");
         for (from, to) in [
             ("$defs", "definitions"),

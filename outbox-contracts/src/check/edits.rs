@@ -41,7 +41,7 @@ impl Difference {
 }
 
 /// One version of a message in one build, and its code.
-type Side<'s> = (&'s Schema, Vec<Site>);
+pub(super) type Side<'s> = (&'s Schema, Vec<Site>);
 
 impl Pair<'_, '_> {
     pub(super) fn differences(&self, read: &Schema) -> Vec<Difference> {
@@ -181,7 +181,7 @@ impl Pair<'_, '_> {
         findings
     }
 
-    fn deployed_writers(&self) -> Vec<Side<'_>> {
+    pub(super) fn deployed_writers(&self) -> Vec<Side<'_>> {
         let deployed = self
             .topic
             .predecessors(self.written)
@@ -189,7 +189,7 @@ impl Pair<'_, '_> {
         deployed.map(|before| (before, before.sites())).collect()
     }
 
-    fn deployed_readers(&self, read: &Schema) -> Vec<Side<'_>> {
+    pub(super) fn deployed_readers(&self, read: &Schema) -> Vec<Side<'_>> {
         let deployed = replaced(&self.topic.readers)
             .filter_map(|reader| Some((reader, reader.version(read.version)?)));
         deployed

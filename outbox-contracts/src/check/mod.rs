@@ -6,6 +6,7 @@
 mod code;
 mod edits;
 mod ends;
+mod fallbacks;
 mod groups;
 mod order;
 mod pair;
@@ -77,11 +78,13 @@ pub fn check_builds(
     let mut builds = Vec::new();
     let mut origins = Vec::new();
     for (build, origin) in files.chain(running) {
+        let build = build.with_notes_of(checked);
         if !builds.contains(&build) {
             builds.push(build);
             origins.push(origin);
         }
     }
+    let builds = Vec::from_iter(&builds);
     let new = &checked.service;
     let mut findings = missing_files(checked, &builds, options);
     findings.extend(unlisted_topics(checked));

@@ -31,6 +31,7 @@ impl Pair<'_, '_> {
                 let rejected = read.compare(self.written);
                 findings.extend(self.payloads(read, &rejected));
                 findings.extend(self.lost_fields(read, &rejected));
+                findings.extend(self.misreadings(read, &rejected));
                 findings.extend(self.custom_code(read, options));
             }
             None => findings.push(self.unread_version()),
@@ -51,7 +52,7 @@ impl Pair<'_, '_> {
     }
 
     /// Advises to change the other service first. Each clause says what its next build must do, if it is the reader or the writer.
-    fn in_order(&self, finding: Finding, of_reader: &str, of_writer: &str) -> Finding {
+    pub(super) fn in_order(&self, finding: Finding, of_reader: &str, of_writer: &str) -> Finding {
         match (self.from.is_ours, self.to.is_ours) {
             (_, false) => finding.after(self.to.name, of_reader),
             (false, _) => finding.after(self.from.name, of_writer),

@@ -13,6 +13,7 @@ use super::{
     references::{Node, Resolver},
     uri,
 };
+use crate::schema::reading::notes;
 
 /// The value of a `$dynamicRef` that has no single target.
 const AMBIGUOUS: &str = "#outbox-ambiguous";
@@ -171,6 +172,9 @@ impl<'f> Rewriter<'f, '_> {
     fn keeps(&mut self, node: &Node<'f>, keyword: &str) -> bool {
         if ANNOTATIONS.contains(&keyword) || keyword.starts_with("x-outbox") {
             return !(node.place() == "#" && HEADER.contains(&keyword));
+        }
+        if keyword == notes::KEYWORD {
+            return node.place() == "#";
         }
         if !keyword.starts_with("x-") {
             let keyword = excerpt(keyword);

@@ -68,6 +68,13 @@ impl Change {
     pub fn is_breaking(&self) -> bool {
         self.backward.is_some() || self.forward.is_some()
     }
+
+    /// Whether the change is accepted, but needs care that no schema can take.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_caution(&self) -> bool {
+        matches!(self.step, Step::Caution(_))
+    }
 }
 
 impl fmt::Display for Change {
@@ -160,7 +167,7 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
 
 /// Attaches an incompatibility to the change that causes it: the change of the same field, or else of the nearest enclosing
 /// field.
-fn put(
+pub(super) fn put(
     changes: &mut Vec<Change>,
     problem: Incompatibility,
     side: impl Fn(&mut Change) -> &mut Option<String>,
@@ -168,7 +175,11 @@ fn put(
     let mut found: Option<usize> = None;
     for (at, change) in changes.iter().enumerate() {
         let nearer = found.is_none_or(|found| change.path.len() > changes[found].path.len());
-        if is_within(&problem.path, &change.path) && nearer {
+        if is_within(&problem.path, &change.path)
+            && nearer
+            && !change.is_caution()
+            && !matches!(change.step, Step::Withdrawn(_))
+        {
             found = Some(at);
         }
     }
@@ -243,8 +254,11 @@ impl Search<'_> {
         };
         let mut left: Vec<_> = new.iter().collect();
         for one in old {
+            // Untagged variants have no key of their own, and may have moved.
             let same = |other: &&Normalized| key(other, self.new) == key(one, self.old);
-            match left.iter().position(same) {
+            let is_free = |other: &&Normalized| same(other) && !old.contains(other);
+            let unchanged = left.iter().position(|other| *other == one);
+            match unchanged.or_else(|| left.iter().position(is_free)) {
                 Some(at) => {
                     let other = left.remove(at);
                     self.alternative(one, other, path);

@@ -66,6 +66,27 @@ impl Fields {
         lost
     }
 
+    /// The fields that `reader` has one level deeper or higher instead, as when `#[serde(flatten)]` comes or goes. Returns the path of
+    /// each on this side, and on the reader's.
+    pub(crate) fn moved(&self, reader: &Self) -> Vec<(String, String)> {
+        let split = |path: &str| {
+            let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
+            (parent.to_owned(), name.to_owned())
+        };
+        let has = |fields: &Self, path: &String| fields.fields.iter().any(|(own, _)| own == path);
+        let gained = reader.lost(self, reader);
+        let mut moved = Vec::new();
+        for old in self.lost(reader, self) {
+            let (parent, old_name) = split(&old);
+            for new in gained.iter().filter(|new| split(new).0 == parent) {
+                let [deeper, higher] = [below(new, &old_name), below(&old, &split(new).1)];
+                moved.extend(has(reader, &deeper).then(|| (old.clone(), deeper)));
+                moved.extend(has(self, &higher).then(|| (higher, new.clone())));
+            }
+        }
+        moved
+    }
+
     /// The enums in which `newer` replaces a name that `reader` knows by one that it does not, with the old name. A reader with
     /// `#[serde(other)]` accepts the new name, but as another variant.
     pub(crate) fn renamed(&self, newer: &Self, reader: &Self) -> Vec<(String, String)> {

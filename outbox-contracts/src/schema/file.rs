@@ -11,6 +11,7 @@ use super::{
     Schema, Terms,
     inventory::{self, Inventory},
     patch::patched,
+    reading::notes::{self, Notes},
 };
 use crate::{
     document::{self, Document},
@@ -114,6 +115,13 @@ impl TryFrom<Value> for Schema {
             Some(_) => return Err("`x-outbox-reads` is not a JSON object".to_owned()),
             None => writes.clone(),
         };
+        for stored in [&writes, &reads]
+            .iter()
+            .filter_map(|root| root.get(notes::KEYWORD))
+        {
+            json::convert::<Notes>(stored.clone())
+                .map_err(|what| format!("`{}`: {what}", notes::KEYWORD))?;
+        }
         Ok(Self {
             terms,
             ..Self::new(topic, version, writes, reads)

@@ -17,6 +17,11 @@ pub trait Subject {
     fn decode(&self, payload: &Value) -> Result<Vec<String>, String>;
     /// Decodes a payload, and serializes it again.
     fn rewrite(&self, payload: &Value) -> Option<Value>;
+    /// Decodes a payload, serializes it, and decodes that very text. Returns serde's error for the last step.
+    fn read_back(&self, payload: &Value) -> Result<(), String> {
+        let written = self.rewrite(payload);
+        written.map_or(Ok(()), |written| self.decode(&written).map(drop))
+    }
     /// Decodes a payload from a tracer, and returns whether that succeeded.
     fn trace(&self, tracer: Tracer<'_>) -> bool;
     /// Whether a payload decodes and passes all validation, including a `validate` function.
@@ -67,7 +72,8 @@ impl Schema {
         } else {
             Vec::new()
         };
-        let mut inventory = types::inventory(declarations, &visits, found);
+        let (mut inventory, opaque) = types::inventory(declarations, &visits, found);
+        self.set_unreadable_paths(&self.unreadable_despite(&opaque, subject));
         inventory.closed = buffered::closed_objects(&places, subject);
         let is_inspected = |site: &Site| site.origin != Origin::Uninspected;
         inventory.sites.retain(|site| {

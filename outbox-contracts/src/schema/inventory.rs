@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Not};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Code, Custom, Schema};
+use super::{Code, Custom, Schema, compatibility::below};
 use crate::service::Nested;
 
 pub(super) const KEYWORD: &str = "x-outbox-code";
@@ -125,6 +125,7 @@ impl Schema {
             ..Inventory::default()
         });
         schema.assume_empty_structs(false);
+        schema.set_notes_of(None);
         if let Some(terms) = &mut schema.terms {
             terms.custom.clear();
         }
@@ -261,6 +262,22 @@ pub(crate) fn encloses(whole: &str, path: &str) -> bool {
 
 pub(super) fn is_same_place(one: &str, other: &str) -> bool {
     depth(one) == depth(other) && overlaps(one, other)
+}
+
+/// Whether a payload has a value at a path.
+pub(super) fn has_path(payload: &Value, path: &str) -> bool {
+    fn within(value: &Value, at: &str, path: &str) -> bool {
+        let inner = |at: String, value| encloses(&at, path) && within(value, &at, path);
+        depth(at) == depth(path)
+            || match value {
+                Value::Object(fields) => fields
+                    .iter()
+                    .any(|(name, field)| inner(below(at, name), field)),
+                Value::Array(items) => items.iter().any(|item| inner(format!("{at}[]"), item)),
+                _ => false,
+            }
+    }
+    within(payload, "", path)
 }
 
 pub(super) fn depth(path: &str) -> usize {

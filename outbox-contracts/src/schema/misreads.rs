@@ -1,14 +1,19 @@
-//! The incompatibilities that only the inventories of two schemas show.
+//! The incompatibilities that only the inventories and the notes of two schemas show.
+
+use std::ptr;
 
 use serde_json::{Value, json};
 
 use super::{
-    Change, Code, Incompatibility, Schema,
+    Change, Code, Fields, Incompatibility, Schema,
     advice::Step,
+    changes::put,
     compatibility::below,
+    has_rules,
     inventory::{Origin, Site, Variants, can_coincide, is_same_place},
     normalize::{others, properties, values},
     probe::places,
+    reading::{Harm, is_key_type},
 };
 
 impl Schema {
@@ -18,6 +23,17 @@ impl Schema {
         self.misread_values(writer)
             .into_iter()
             .map(|(problem, _)| problem)
+            .collect()
+    }
+
+    /// Finds the payloads of `writer` on which serde fails or falls back, as far as the notes of both schemas show.
+    #[must_use]
+    pub fn misreads_by_serde(&self, writer: &Self) -> Vec<Incompatibility> {
+        let mut found = self.misreadings(writer, &[]);
+        found.retain(|one| matches!(one.harm, Harm::Rejected | Harm::Lost));
+        let problems = found.into_iter();
+        problems
+            .map(|one| Incompatibility::new(&one.path, one.why))
             .collect()
     }
 
@@ -106,32 +122,104 @@ impl Schema {
         })
     }
 
-    /// Lists the places at which a newer schema names other code.
+    /// Lists the places at which a newer schema has other code, if values of both builds reach it.
     pub(super) fn code_changes(&self, newer: &Self) -> Vec<Change> {
+        let caution = |what| {
+            let advice = "a schema can't show whom this breaks; rehearse the stored messages before you deploy";
+            Change::of_term(what, Step::Caution(advice))
+        };
+        let mut changes = Vec::new();
+        for (one, other, verb) in [(newer, self, "added"), (self, newer, "removed")] {
+            let sites = one.sites();
+            let mut own = one.terms().custom.clone();
+            own.retain(|custom| {
+                let mut sites = sites.iter().filter(|site| site.custom() == *custom);
+                !other.terms().custom.contains(custom)
+                    && sites.any(|site| {
+                        one.may_surprise(site, other)
+                            || ptr::eq(one, self) && self.may_require(site)
+                    })
+            });
+            changes.extend(own.iter().map(|custom| Change {
+                path: custom.field.clone(),
+                ..caution(format!("{custom} was {verb}"))
+            }));
+        }
         let old = self.inventory();
         let new = newer.inventory();
-        let mut changes = Vec::new();
         for (old, new) in [(old.sites, new.sites), (old.keys, new.keys)] {
             for was in old
                 .iter()
                 .filter(|was| !new.iter().any(|is| was.matches(is)))
             {
-                let Some(is) = new
-                    .iter()
-                    .find(|is| was.has_place_of(is) && (was.unit.is_none() || is.unit.is_none()))
-                else {
-                    continue;
+                let replaces = |is: &&Site| {
+                    was.has_place_of(is)
+                        && (was.unit.is_none() || is.unit.is_none())
+                        && (self.may_surprise(was, newer) || newer.may_surprise(is, self))
                 };
-                let what = format!("the code changed from `{}` to `{}`", was.code, is.code);
-                let step = Step::Caution(
-                    "a schema can't show whom this breaks; rehearse the stored messages before you deploy",
-                );
-                changes.push(Change {
+                changes.extend(new.iter().find(replaces).map(|is| Change {
                     path: was.field.clone(),
-                    ..Change::of_term(what, step)
-                });
+                    ..caution(format!(
+                        "the code changed from `{}` to `{}`",
+                        was.code, is.code
+                    ))
+                }));
             }
         }
         changes
     }
+
+    /// Whether a function may make serde require an `Option`, and no note would say so.
+    fn may_require(&self, site: &Site) -> bool {
+        (site.kind, site.origin) == (Code::Deserialize, Origin::User)
+            && !site.typed
+            && (!self.has_notes() || site.code.is_empty())
+    }
+
+    /// False if code that only this schema has is known to be harmless for another build, or is judged by the notes.
+    fn may_surprise(&self, site: &Site, other: &Self) -> bool {
+        if site.kind == Code::Unprobed && !has_rules(&self.reads) {
+            return false;
+        }
+        if site.origin == Origin::Alias {
+            // The alias of a skipped field is never read.
+            let read = Fields::of(&self.reads);
+            let is_read = |one: &Site| one.code == site.code && read.includes(&one.field);
+            return !self.has_notes() && self.sites().iter().any(is_read);
+        }
+        let is_key = site.origin == Origin::Library && is_key_type(&site.code);
+        if is_key && self.has_notes() && other.has_notes() {
+            return false;
+        }
+        // A rule also runs on a field's default, and an alias reads another field.
+        let needs_value = matches!(
+            site.kind,
+            Code::Deserialize | Code::Serialize | Code::Unprobed
+        ) && site.code != "alias";
+        !needs_value
+            || places::at(&other.writes, &site.field)
+                .iter()
+                .any(|place| can_coincide(&place.variants, &site.variants))
+    }
+}
+
+/// Marks the changes by which serde would misread a payload, although the JSON Schemas allow it.
+pub(super) fn add_misreadings(changes: &mut Vec<Change>, older: &Schema, newer: &Schema) {
+    type Side = fn(&mut Change) -> &mut Option<String>;
+    let backward: Side = |change| &mut change.backward;
+    let forward: Side = |change| &mut change.forward;
+    for (reader, writer, side) in [(newer, older, backward), (older, newer, forward)] {
+        for found in reader.misreadings(writer, &[[older, older]]) {
+            let advice = match found.harm {
+                Harm::Undecided => "; accept the unchanged type first, which records that",
+                _ => "",
+            };
+            put(
+                changes,
+                Incompatibility::new(&found.path, found.why + advice),
+                side,
+            );
+        }
+    }
+    changes.sort_by(|one, other| one.path.cmp(&other.path));
 }

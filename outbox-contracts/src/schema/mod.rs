@@ -5,6 +5,9 @@
 //! the types without a declaration. `types/` combines these into the *inventory* of code, on which `check/code.rs` decides. Probing runs the
 //! user's code, so a relay never does it. It registers the text of a file that a test has written.
 //!
+//! Three judges decide on a change. `compare/` proves that each side can decode the other's payloads. `reading/` follows serde where it
+//! falls back in silence. In the schema test, `probe/replay.rs` also gives the old payloads to the real type.
+//!
 //! A schema file without `x-outbox-contract` has the *short form* of the first releases. If either of two schemas has that form, both are
 //! compared in it, so old files keep passing. For the same reason, the library can still write the form without an inventory.
 
@@ -22,6 +25,7 @@ mod misreads;
 mod normalize;
 mod patch;
 mod probe;
+pub(crate) mod reading;
 mod rules;
 mod sample;
 mod table;
@@ -77,6 +81,7 @@ impl Schema {
         let mut short = self.clone();
         short.terms = None;
         short.forget_inspection();
+        short.set_notes_of(None);
         rules::forget_probes(&mut short.writes);
         rules::forget_probes(&mut short.reads);
         short
@@ -85,10 +90,16 @@ impl Schema {
     /// Returns both schemas in the fullest form that both of them have.
     #[must_use]
     pub fn comparable(&self, other: &Self) -> (Self, Self) {
-        match (&self.terms, &other.terms) {
-            (Some(_), Some(_)) => (self.clone(), other.clone()),
-            _ => (self.short(), other.short()),
-        }
+        let [mut older, newer] = [self, other].map(|schema| match (&self.terms, &other.terms) {
+            (Some(_), Some(_)) => schema.clone(),
+            _ => {
+                let mut short = schema.short();
+                short.set_notes_of(Some(schema));
+                short
+            }
+        });
+        older.adopt_notes(&newer);
+        (older, newer)
     }
 
     /// Lists the changes from this schema to a newer one.
@@ -97,11 +108,13 @@ impl Schema {
         let (older, newer) = self.comparable(newer);
         let mut changes = older.terms().changes(newer.terms());
         changes.extend(older.code_changes(&newer));
-        changes.extend(changes::changes(&older, &newer));
+        let mut of_payloads = changes::changes(&older, &newer);
+        misreads::add_misreadings(&mut of_payloads, &older, &newer);
+        changes.extend(of_payloads);
         changes
     }
 
-    /// Like `changes`, without the changes of the terms.
+    /// Like `changes`, with only what the JSON Schemas and the inventories show.
     #[must_use]
     pub fn payload_changes(&self, newer: &Self) -> Vec<Change> {
         let (older, newer) = self.comparable(newer);

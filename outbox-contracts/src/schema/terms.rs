@@ -277,18 +277,6 @@ impl Terms {
                 Step::Other,
             );
         }
-        for (some, others, verb) in [(new, self, "added"), (self, new, "removed")] {
-            for custom in some
-                .custom
-                .iter()
-                .filter(|custom| !others.custom.contains(custom))
-            {
-                let step = Caution(
-                    "a schema can't show whom this breaks; rehearse the stored messages before you deploy",
-                );
-                changes.push(Change::of_term(format!("{custom} was {verb}"), step));
-            }
-        }
         changes
     }
 }

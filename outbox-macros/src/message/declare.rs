@@ -7,6 +7,7 @@ use serde_derive_internals::{
     Ctxt, Derive,
     ast::{Container, Data, Field, Style},
     attr::TagType,
+    name::Name,
 };
 use serde_json::{Value, json};
 use syn::{Attribute, DeriveInput, ExprPath, Type};
@@ -50,6 +51,7 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
     let mut declaration = Declaration {
         krate: &krate,
         is_generic,
+        has_default: false,
         parts: Vec::new(),
         names: Vec::new(),
     };
@@ -61,6 +63,7 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
         &ours("outbox_private"),
     );
     if let (Some(container), Ok(())) = (container, context.check()) {
+        declaration.has_default = !container.attrs.default().is_none();
         declaration.whole(&container, &args);
         declaration.contents(&container);
     }
@@ -100,6 +103,8 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
 struct Declaration<'k> {
     krate: &'k Krate,
     is_generic: bool,
+    /// Whether the whole struct has `#[serde(default)]`.
+    has_default: bool,
     parts: Vec<Value>,
     /// Expressions for the compiler's names of types and functions. Unlike the source text, those names see through imports.
     names: Vec<TokenStream>,
@@ -198,8 +203,16 @@ impl Declaration<'_> {
                 TagType::Internal { tag } => ("", Some([tag, name])),
                 TagType::Adjacent { tag, content } => (content.as_str(), Some([tag, name])),
             };
+            let own = &variant.attrs;
             let mut whole = json!({ "path": path, "tag": tag, "is_buffered": is_buffered });
+            whole["variant"] = json!({
+                "written": (!own.skip_serializing()).then(|| &own.name().serialize_name().value),
+                "read": (!own.skip_deserializing()).then_some(name),
+                "is_untagged": own.untagged() || matches!(attrs.tag(), TagType::None),
+            });
+            whole["content"] = json!(tag.and(Some(path)).filter(|path| !path.is_empty()));
             self.fields(variant.style, &variant.fields, &whole);
+            whole["is_other"] = own.other().into();
             let functions = [
                 ("deserialize", variant.attrs.deserialize_with()),
                 ("serialize", variant.attrs.serialize_with()),
@@ -253,7 +266,9 @@ impl Declaration<'_> {
             }
             let written = attrs.name().serialize_name().value.as_str();
             names.extend((!names.contains(&written)).then_some(written));
+            let mut member = Some(self.member(style, field, index));
             for name in names {
+                part["field"] = json!(member.take());
                 part["keys"] = json!(if name == written {
                     key_functions(original)
                 } else {
@@ -270,6 +285,30 @@ impl Declaration<'_> {
             }
             index += usize::from(!is_skipped);
         }
+    }
+
+    /// Describes how serde names a field, and whether it requires a value.
+    fn member(&self, style: Style, field: &Field<'_>, index: usize) -> Value {
+        let attrs = &field.attrs;
+        let has_name = matches!(style, Style::Struct);
+        let name = |name: &Name| {
+            if has_name {
+                name.value.clone()
+            } else {
+                String::new()
+            }
+        };
+        let read = attrs.name().deserialize_name();
+        let aliases = attrs.aliases().iter().filter(|alias| *alias != read);
+        let has_default = self.has_default || !attrs.default().is_none();
+        json!({
+            "written": (!attrs.skip_serializing()).then(|| name(attrs.name().serialize_name())),
+            "read": (!attrs.skip_deserializing()).then(|| name(read)),
+            "aliases": Vec::from_iter(aliases.map(name)),
+            "index": matches!(style, Style::Tuple).then_some(index),
+            "is_flattened": attrs.flatten(),
+            "needs_value": has_name && !has_default && attrs.deserialize_with().is_some(),
+        })
     }
 
     fn function(&mut self, kind: &str, path: &ExprPath, ty: &Type) -> Value {

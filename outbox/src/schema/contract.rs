@@ -62,7 +62,30 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     }
     if role != Role::Reader {
         tell("can't be published", theirs.misreads(&ours));
-        tell("can't be published", theirs.rejects(&ours.derived()));
+        tell(
+            "can't be published",
+            theirs.rejects(&ours.clone().derived()),
+        );
+    }
+    let mut doubts = Vec::new();
+    if role != Role::Publisher {
+        doubts.push(("can't be read", ours.misreads_by_serde(&theirs)));
+    }
+    if role != Role::Reader && theirs.has_notes() {
+        doubts.push(("can't be published", theirs.misreads_by_serde(&ours)));
+    }
+    for (what, problems) in doubts {
+        if theirs.has_notes() {
+            tell(what, problems);
+            continue;
+        }
+        // The file may be of an earlier release, with which an unchanged type keeps passing.
+        for Incompatibility { path, why } in problems {
+            super::warn(&format!(
+                "`{}` may not be compatible with {file}: `{path}` {what}: {why}",
+                M::PATH
+            ));
+        }
     }
     if told.is_empty() {
         return Ok(());

@@ -1,9 +1,9 @@
 //! Collects the declarations of the types within a message.
 //!
 //! schemars visits every type of a message, also through aliases, generics and other crates' types. So the macros add a transform to each
-//! type, which leaves the schema unchanged and registers the type's declaration.
+//! type, which registers the type's declaration. It changes only a copy of the schema that is generated for the notes on serde.
 
-use std::{any::type_name, cell::RefCell, panic::catch_unwind};
+use std::{any::type_name, cell::RefCell, collections::BTreeMap, panic::catch_unwind};
 
 use outbox_contracts::schema::{Declaration, sample_values};
 use schemars::{JsonSchema, Schema};
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 thread_local! {
     static COLLECTED: RefCell<Option<Collected>> = const { RefCell::new(None) };
+    static ANNOTATED: RefCell<Option<Annotated>> = const { RefCell::new(None) };
 }
 
 /// Implemented by `#[outbox::message]` and `#[outbox::payload]`.
@@ -37,13 +38,15 @@ impl<T: JsonSchema + ?Sized> HasSchema for T {}
 pub fn assert_schema<T: HasSchema + ?Sized>() {}
 
 /// Registers a message.
-pub fn declare<T: Declared>(_: &mut Schema) {
+pub fn declare<T: Declared>(schema: &mut Schema) {
     register::<T>(false);
+    annotate(type_name::<T>(), T::declaration, schema);
 }
 
 /// Registers a nested type.
-pub fn declare_payload<T: Declared>(_: &mut Schema) {
+pub fn declare_payload<T: Declared>(schema: &mut Schema) {
     register::<T>(true);
+    annotate(type_name::<T>(), T::declaration, schema);
 }
 
 /// Gives a scalar type that rejects the usual sample an example that it accepts, so that payloads with it can be generated.
@@ -80,6 +83,38 @@ pub(super) struct Collected {
 pub(super) fn collect<T>(generate: impl FnOnce() -> T) -> (T, Collected) {
     COLLECTED.set(Some(Collected::default()));
     (generate(), COLLECTED.take().unwrap_or_default())
+}
+
+struct Annotated {
+    is_written: bool,
+    /// The schemas of the types so far. schemars finishes a flattened type before the type that contains it.
+    schemas: BTreeMap<&'static str, Value>,
+}
+
+/// Lets each type add its notes to the schema that `generate` makes.
+pub(super) fn annotated<T>(is_written: bool, generate: impl FnOnce() -> T) -> T {
+    ANNOTATED.set(Some(Annotated {
+        is_written,
+        schemas: BTreeMap::new(),
+    }));
+    let generated = generate();
+    ANNOTATED.set(None);
+    generated
+}
+
+fn annotate(name: &'static str, declaration: fn() -> Declaration, schema: &mut Schema) {
+    ANNOTATED.with_borrow_mut(|annotated| {
+        if let Some(Annotated {
+            is_written,
+            schemas,
+        }) = annotated
+        {
+            let mut value = schema.as_value().clone();
+            declaration().annotate(&mut value, *is_written, schemas);
+            *schema = Schema::try_from(value.clone()).expect("notes keep a schema an object");
+            schemas.insert(name, value);
+        }
+    });
 }
 
 /// Generates the schema of a message.

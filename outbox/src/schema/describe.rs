@@ -37,6 +37,23 @@ pub(super) fn short(message: &MessageInfo) -> Option<Contract> {
     ))
 }
 
+/// Adds what serde does and schemars does not record.
+fn noted(short: Contract, message: &MessageInfo) -> Contract {
+    let mut settings = SchemaSettings::draft2020_12();
+    settings.untagged_enum_variant_titles = true;
+    let annotated = |settings: SchemaSettings| {
+        let is_written = settings.contract.is_serialize();
+        let schema = declare::annotated(is_written, || {
+            (message.json_schema)(settings.into_generator())
+        });
+        schema.map(schemars::Schema::to_value).unwrap_or_default()
+    };
+    short.noted(
+        &annotated(settings.clone().for_serialize()),
+        &annotated(settings.for_deserialize()),
+    )
+}
+
 /// Describes the whole contract, and lists the nested types that may have custom code, although none was found. This decodes generated
 /// payloads with the type. Pass `trust` for a service file.
 pub(super) fn full(
@@ -58,7 +75,7 @@ pub(super) fn full(
             uninspected.retain(|nested| !plain.contains(&nested.name));
             return (contract, uninspected);
         }
-        (Some(short), types) => short
+        (Some(short), types) => noted(short, message)
             .inspected(terms, message, &types.declarations, trust)
             .derived(),
     };

@@ -194,17 +194,21 @@ impl Lockfile {
                 self.at(&file)
             ));
         }
+        let is_current = older.full() == schema.full();
         let (older, newer) = older.comparable(schema);
         if older == newer {
             round_trip::check_unchanged(schema, message, self.accept)?;
             // A file of an earlier release passes until the user accepts the current form.
-            return match self.accept && older != schema.full() {
+            return match self.accept && !is_current {
                 true => Ok(vec![(file, schema.to_json())]),
                 false => Ok(Vec::new()),
             };
         }
         round_trip::check(schema, message)?;
         let mut changes = older.changes(&newer);
+        if !changes.iter().any(Change::is_breaking) {
+            newer.replay(&older, message, &mut changes);
+        }
         if changes.is_empty() {
             changes.push(Change::of_structure());
         }
@@ -233,6 +237,9 @@ impl Lockfile {
         }
         self.hold_earlier(&newer)?;
         if self.accept {
+            for change in changes.iter().filter(|change| change.is_caution()) {
+                super::warn(&format!("message `{title}` ({schema}): {change}"));
+            }
             let mut writes = Vec::new();
             if !older.fields_removed_in(&newer).is_empty() {
                 let last = self.earlier(newer.version)?.into_iter().max().unwrap_or(0);

@@ -16,7 +16,7 @@ mod subject;
 mod subscribers;
 mod this_build;
 
-use std::fmt;
+use std::{fmt, sync::OnceLock};
 
 use outbox_contracts::schema::Schema as Contract;
 use serde_json::Value;
@@ -41,7 +41,7 @@ pub struct Schema {
 #[derive(Debug, Clone)]
 enum Full {
     File(Box<Contract>),
-    Type(fn() -> MessageInfo),
+    Type(fn() -> MessageInfo, OnceLock<Box<Contract>>),
 }
 
 impl Schema {
@@ -50,7 +50,7 @@ impl Schema {
     pub fn of<M: Message>() -> Option<Self> {
         Some(Self {
             short: describe::short(&MessageInfo::of::<M>())?,
-            full: Full::Type(MessageInfo::of::<M>),
+            full: Full::Type(MessageInfo::of::<M>, OnceLock::new()),
         })
     }
 
@@ -147,28 +147,27 @@ impl Schema {
         }
     }
 
-    fn full(&self) -> Contract {
+    fn full(&self) -> &Contract {
         match &self.full {
-            Full::File(full) => (**full).clone(),
-            Full::Type(message) => describe::full(&message(), Form::Current, None).0,
+            Full::File(full) => full,
+            Full::Type(message, full) => {
+                full.get_or_init(|| describe::full(&message(), Form::Current, None).0.into())
+            }
         }
     }
 
     /// Returns both schemas in the fullest form that both of them have.
     fn comparable(&self, other: &Self) -> (Contract, Contract) {
-        let is_short =
-            |schema: &Self| matches!(&schema.full, Full::File(file) if file.terms.is_none());
+        let (ours, theirs) = self.full().comparable(other.full());
         // A file of an earlier release lacks what that release could not see, which is no change of the type.
-        if let (Full::File(file), Full::Type(message)) = (&self.full, &other.full)
+        if let (Full::File(file), Full::Type(message, _)) = (&self.full, &other.full)
+            && ours != theirs
             && file.terms.is_some()
             && **file == describe::full(&message(), Form::Released, None).0
         {
             return ((**file).clone(), (**file).clone());
         }
-        match is_short(self) || is_short(other) {
-            true => (self.short.clone(), other.short.clone()),
-            false => (self.full(), other.full()),
-        }
+        (ours, theirs)
     }
 }
 

@@ -3,7 +3,8 @@
 use super::Schema;
 use crate::message::MessageInfo;
 
-const UNREADABLE: &str = "serde must read and write a field in the one form that its schema names. Within a tagged or flattened type, it \
+const UNREADABLE: &str = "serde must read and write a field in the one form that its schema names, and a flattened field needs a name of \
+    its own. Put an untagged variant before those that also fit its payloads. Within a tagged or flattened type, serde \
     reads neither 128-bit integers nor numbers as the keys of a map; use a string or a smaller integer, such as `milliseconds_i64` for \
     a timestamp of the crate `time`";
 
@@ -17,7 +18,7 @@ pub(super) fn check(schema: &Schema, message: &MessageInfo) -> Result<(), String
     let faults = [
         (
             "can't read what it writes",
-            schema.short.unreadable(message),
+            schema.full().unreadable_paths(),
             UNREADABLE,
         ),
         (

@@ -164,12 +164,7 @@ impl Service {
             Build::from_json(&text).map_err(|why| format!("can't be generated: {why}"))?;
         let state = match file::read(path).map(|saved| Build::from_json(&saved)) {
             Ok(Ok(saved)) if saved == present => return Ok(()),
-            Ok(Ok(saved))
-                if !accept
-                    && Build::from_json(&self.text(Form::Released)).as_ref() == Ok(&saved) =>
-            {
-                return Ok(());
-            }
+            Ok(Ok(saved)) if !accept && self.is_earlier_form(&saved, &present) => return Ok(()),
             Ok(Ok(saved)) => {
                 for warning in super::subscribers::renames(&saved.service, &present.service) {
                     super::warn(&warning);
@@ -195,6 +190,13 @@ impl Service {
                 "{state}; to write it, run `{COMMAND}`, and commit it"
             )),
         }
+    }
+
+    /// Whether an earlier release would have written this file for the same build.
+    fn is_earlier_form(&self, saved: &Build, present: &Build) -> bool {
+        let is_same = |build: &Build| saved.with_notes_of(build) == *build;
+        is_same(present)
+            || Build::from_json(&self.text(Form::Released)).is_ok_and(|build| is_same(&build))
     }
 
     /// Groups the routers' entries by their message type.

@@ -24,6 +24,15 @@ impl Subject for MessageInfo {
         run(self.rewrite, payload)??.parse().ok()
     }
 
+    fn read_back(&self, payload: &Value) -> Result<(), String> {
+        let written = run(self.rewrite, payload).flatten();
+        let read =
+            written.and_then(|text| catch_unwind(AssertUnwindSafe(|| (self.probe)(&text))).ok());
+        read.map_or(Ok(()), |read| {
+            read.map(drop).map_err(|error| error.to_string())
+        })
+    }
+
     fn trace(&self, tracer: Tracer<'_>) -> bool {
         catch_unwind(AssertUnwindSafe(|| (self.trace)(tracer))).unwrap_or(false)
     }

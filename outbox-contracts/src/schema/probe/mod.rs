@@ -7,9 +7,10 @@
 pub(super) mod buffered;
 mod output;
 pub(super) mod places;
+mod replay;
 mod round_trip;
 pub(super) mod samples;
-mod values;
+pub(super) mod values;
 
 use std::{
     cell::RefCell,

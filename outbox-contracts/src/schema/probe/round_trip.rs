@@ -19,22 +19,13 @@ impl Schema {
     /// Lists the paths of the values that the type writes, or that its schema says it writes, but that it can't read.
     #[must_use]
     pub fn unreadable(&self, subject: &dyn Subject) -> BTreeSet<String> {
-        let decodes = |payload: &Value| subject.decode(payload).is_ok();
-        let places = places::all(&self.writes, &decodes);
-        let mut paths = of_unreadable_kinds(&places, subject);
-        for place in places.iter().filter(|place| place.is_decoded) {
-            let written = subject
-                .rewrite(&place.payload)
-                .filter(|written| !decodes(written));
-            let value = written
-                .as_ref()
-                .and_then(|written| written.pointer(&place.pointer));
-            if value.is_some_and(|value| !decodes(&place.with(value.clone()))) {
-                paths.insert(place.path.clone());
-            }
-        }
-        paths.extend(of_unreadable_fractions(&places, subject));
-        innermost(&paths)
+        let sites = self.sites().into_iter();
+        self.unreadable_despite(&Vec::from_iter(sites.map(|site| site.field)), subject)
+    }
+
+    pub(super) fn unreadable_kinds(&self, subject: &dyn Subject) -> BTreeSet<String> {
+        let places = places::all(&self.writes, &|payload| subject.decode(payload).is_ok());
+        of_unreadable_kinds(&places, subject)
     }
 
     /// Lists the paths at which the type writes a value that its schema refuses.
@@ -104,49 +95,6 @@ fn of_unreadable_kinds(places: &[Place], subject: &dyn Subject) -> BTreeSet<Stri
     named.iter().map(|place| place.path.clone()).collect()
 }
 
-/// Finds the floats that the type reads only as whole numbers, and then writes in a form that it refuses. An untagged enum does not say
-/// why it refuses a payload, so it has no symptom.
-fn of_unreadable_fractions(places: &[Place], subject: &dyn Subject) -> Vec<String> {
-    let is_unreadable = |place: &&Place| {
-        let whole = without_fractions(&place.payload);
-        let written = subject.rewrite(&whole);
-        let Some(value) = written
-            .as_ref()
-            .and_then(|written| written.pointer(&place.pointer))
-        else {
-            return false;
-        };
-        let with_whole_neighbours = Place {
-            payload: whole,
-            ..(*place).clone()
-        };
-        subject
-            .decode(&with_whole_neighbours.with(value.clone()))
-            .is_err()
-    };
-    let refused = places
-        .iter()
-        .filter(|place| !place.is_decoded && type_of(&place.schema) == Some("number"));
-    refused
-        .filter(is_unreadable)
-        .map(|place| place.path.clone())
-        .collect()
-}
-
-fn without_fractions(value: &Value) -> Value {
-    match value {
-        Value::Number(number) if number.is_f64() => json!(1),
-        Value::Array(items) => items.iter().map(without_fractions).collect(),
-        Value::Object(fields) => Value::Object(
-            fields
-                .iter()
-                .map(|(name, field)| (name.clone(), without_fractions(field)))
-                .collect(),
-        ),
-        other => other.clone(),
-    }
-}
-
 fn is_scalar(place: &Place) -> bool {
     matches!(
         type_of(&place.schema),
@@ -155,7 +103,7 @@ fn is_scalar(place: &Place) -> bool {
 }
 
 /// Leaves out the objects and lists that contain another of the paths.
-fn innermost(paths: &BTreeSet<String>) -> BTreeSet<String> {
+pub(super) fn innermost(paths: &BTreeSet<String>) -> BTreeSet<String> {
     let is_innermost = |path: &&String| {
         paths
             .iter()

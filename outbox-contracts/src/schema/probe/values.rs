@@ -15,7 +15,7 @@ const MOST_ITEMS: usize = 2000;
 /// The maximum depth to which a recursive type is expanded.
 const DEEPEST: u32 = 12;
 /// Texts for a field whose type accepts less than its schema says. They let the probe reach the other fields.
-const FILLERS: [&str; 5] = [
+pub(super) const FILLERS: [&str; 5] = [
     "text",
     "1",
     "EUR",
@@ -24,7 +24,10 @@ const FILLERS: [&str; 5] = [
 ];
 
 /// Valid values that have only the required parts.
-pub(super) fn smallest(schema: &Normalized, root: &Value) -> impl Iterator<Item = Value> {
+pub(in crate::schema) fn smallest(
+    schema: &Normalized,
+    root: &Value,
+) -> impl Iterator<Item = Value> {
     FILLERS.into_iter().filter_map(|filler| {
         Smallest {
             root,

@@ -33,6 +33,41 @@ pub(super) struct Part {
     /// `key = …` and `tenant = …`, as written.
     pub(super) keys: Vec<String>,
     pub(super) functions: Vec<Function>,
+    /// The variant that the part is, or that has it.
+    pub(super) variant: Option<Member>,
+    /// The name under which an adjacently tagged variant has its fields.
+    pub(super) content: Option<String>,
+    /// Whether the part is a variant with `#[serde(other)]`.
+    pub(super) is_other: bool,
+    /// A field with several names has a part for each, of which one has this.
+    pub(super) field: Option<Member>,
+}
+
+/// serde's attributes of a field or a variant.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Member {
+    /// The name in each direction, unless the member is skipped in it. A field of a tuple or a newtype has an empty name.
+    pub(super) written: Option<String>,
+    pub(super) read: Option<String>,
+    pub(super) aliases: Vec<String>,
+    /// The position in a tuple.
+    pub(super) index: Option<usize>,
+    pub(super) is_untagged: bool,
+    pub(super) is_flattened: bool,
+    /// Whether serde requires the field even if it is an `Option`, because a function decodes it.
+    pub(super) needs_value: bool,
+}
+
+impl Member {
+    pub(super) fn name(&self, is_written: bool) -> Option<&str> {
+        if is_written {
+            &self.written
+        } else {
+            &self.read
+        }
+        .as_deref()
+    }
 }
 
 #[derive(Debug, Deserialize)]

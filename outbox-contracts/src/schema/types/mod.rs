@@ -2,6 +2,7 @@
 //!
 //! A type is understood if our macros have declared it, if it comes from a well-known crate, or if a trace shows that it is derived.
 
+mod annotate;
 mod declaration;
 mod name;
 
@@ -20,11 +21,13 @@ use super::{
 const MOST_TYPES: usize = 20_000;
 
 /// Lists the code of the first declared type. `found` is the custom code that probing has revealed.
+///
+/// Also returns the paths of the code that may reject or rewrite a value which its schema allows.
 pub(super) fn inventory(
     declarations: &[Declaration],
     visits: &[Visit],
     found: BTreeSet<Custom>,
-) -> Inventory {
+) -> (Inventory, Vec<String>) {
     let mut walk = Walk {
         declarations,
         visits,
@@ -41,6 +44,14 @@ pub(super) fn inventory(
             },
         );
     }
+    let suspects = walk
+        .suspects
+        .iter()
+        .filter(|site| site.is_known() && !name::is_plain(&site.code));
+    let code = walk.inventory.sites.iter().filter(|site| {
+        matches!(site.kind, Code::Deserialize | Code::Serialize) && site.origin != Origin::Alias
+    });
+    let opaque = Vec::from_iter(code.chain(suspects).map(|site| site.field.clone()));
     for custom in found {
         walk.attribute(&custom);
     }
@@ -56,7 +67,7 @@ pub(super) fn inventory(
         });
         sites.dedup();
     }
-    inventory
+    (inventory, opaque)
 }
 
 /// Where in a payload a type is used.

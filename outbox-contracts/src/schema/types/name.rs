@@ -1,6 +1,6 @@
 //! Reads the output of `std::any::type_name`. Rust does not guarantee its form, so an unfamiliar name counts as the user's own type.
 
-use crate::schema::{Code, trace};
+use crate::schema::{Code, reading::is_key_type, trace};
 
 /// Splits a type into its path and its type arguments. The path of a tuple is `(`, and that of an array or a slice is `[`.
 pub(super) fn split(name: &str) -> (&str, Vec<&str>) {
@@ -44,6 +44,21 @@ pub(super) fn is_library(name: &str) -> bool {
         || ["outbox::", "time::", "ulid::"]
             .iter()
             .any(|prefix| name.starts_with(prefix))
+}
+
+/// Whether a well-known type, by its short name, reads and writes the usual sample of its schema unchanged.
+pub(super) fn is_plain(short: &str) -> bool {
+    let others = [
+        "bool",
+        "f32",
+        "f64",
+        "String",
+        "str",
+        "Value",
+        "DateTime<Utc>",
+        "NaiveDate",
+    ];
+    is_key_type(short) || others.contains(&short)
 }
 
 /// The direction in which a well-known type departs from its schema, for values that probing does not try.

@@ -1,0 +1,90 @@
+//! Reports the payloads on which a Rust reader fails or falls back, although its schema allows them.
+
+use super::{Finding, Kind, Verdict, edits::encodes, pair::Pair, topic::Runtime};
+use crate::schema::{
+    Mismatch, Schema,
+    reading::{Harm, Misreading},
+};
+
+impl Pair<'_, '_> {
+    pub(super) fn misreadings(&self, read: &Schema, rejected: &[Mismatch]) -> Vec<Finding> {
+        let Self { from, to, .. } = self;
+        if to.runtime != Runtime::Library || self.is_converted() {
+            return Vec::new();
+        }
+        let writers = match from.is_new {
+            true => self
+                .deployed_writers()
+                .into_iter()
+                .map(|(before, _)| before)
+                .collect(),
+            false => vec![self.written],
+        };
+        let readers = match to.is_new {
+            true => self
+                .deployed_readers(read)
+                .into_iter()
+                .map(|(before, _)| before)
+                .collect(),
+            false => vec![read],
+        };
+        let before = readers
+            .iter()
+            .flat_map(|reader| writers.iter().map(|writer| [*reader, *writer]));
+        let mut found = read.misreadings(self.written, &Vec::from_iter(before));
+        // A forward sends the stored payload, whatever its type has made of it.
+        let uses_values = !self.reader.handlers.is_empty() || encodes(self.reader);
+        found.retain(|one| {
+            let is_relevant = match one.harm {
+                Harm::Rejected | Harm::Unreadable => true,
+                // The pairs with a deployed build show what an edit loses.
+                _ => uses_values && !(from.is_new && to.is_new && read == self.written),
+            };
+            is_relevant && rejected.iter().all(|problem| problem.path != one.path)
+        });
+        found
+            .into_iter()
+            .map(|one| self.misreading(read, one))
+            .collect()
+    }
+
+    fn misreading(&self, read: &Schema, found: Misreading) -> Finding {
+        let Self { from, to, .. } = self;
+        let Misreading {
+            path,
+            why,
+            harm,
+            payload,
+            ..
+        } = found;
+        let kind = match harm {
+            Harm::Rejected | Harm::Unreadable => Kind::Payload,
+            _ => Kind::LostField,
+        };
+        // A reader without notes may be of an earlier release, or in another language.
+        let is_certain = match harm {
+            Harm::Undecided => false,
+            Harm::Unreadable => read == self.written,
+            Harm::Rejected => read.has_notes() || to.is_ours,
+            _ => (read.has_notes() || to.is_ours && from.is_ours) && !self.is_opaque(read, &path),
+        };
+        if !is_certain {
+            let what = format!("{to} may misread what {from} publishes: {why}");
+            let advice = format!(
+                "Test it with real payloads, then pass --allow-unknown {}.",
+                self.topic.name
+            );
+            return self
+                .finding(Verdict::Unknown, kind, what)
+                .at(&path)
+                .advise(advice);
+        }
+        let what = format!("{to} misreads what {from} publishes: {why}");
+        let finding = self.finding(Verdict::Breaks, kind, what);
+        self.in_order(
+            finding.shown_by(payload.as_ref()).at(&path),
+            "reads both the old and the new payloads as they are meant, best as two versions",
+            "publishes only payloads that this build reads as they are meant",
+        )
+    }
+}

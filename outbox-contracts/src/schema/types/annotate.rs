@@ -1,0 +1,208 @@
+//! Adds the notes of one type to its schema, while schemars generates that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{
+    Declaration,
+    declaration::{Member, Part},
+    name,
+};
+use crate::schema::reading::notes::Note;
+
+impl Declaration {
+    /// Annotates the schema of this type for [`Schema::noted`](crate::schema::Schema::noted). `inner` has the annotated schemas of the
+    /// types within it, by the compiler's names.
+    pub fn annotate(&self, schema: &mut Value, is_written: bool, inner: &BTreeMap<&str, Value>) {
+        let mut names = BTreeSet::new();
+        for part in &self.parts {
+            let variant = part
+                .variant
+                .as_ref()
+                .map(|variant| variant.name(is_written));
+            if variant == Some(None) {
+                continue;
+            }
+            if part.is_other && !is_written {
+                mark_other(schema, part, variant.flatten());
+            }
+            let (Some(field), Some(ty)) = (&part.field, part.ty) else {
+                continue;
+            };
+            let (Some(name), Some(whole)) =
+                (field.name(is_written), content(schema, part, is_written))
+            else {
+                continue;
+            };
+            let ty = self.names[ty];
+            let tag = part.tag.as_ref().filter(|_| part.content.is_none());
+            names.extend(tag.map(|(tag, _)| (variant, tag.clone())));
+            let mut written = BTreeSet::new();
+            if field.is_flattened || tag.is_some() && name.is_empty() {
+                annotate_maps(whole, ty);
+                let (ty, is_optional) = unwrapped(ty);
+                if let Some(inner) = inner.get(ty) {
+                    written = field_names(inner);
+                    if is_optional {
+                        mark_option(whole, name::base(ty), inner);
+                    }
+                }
+            } else {
+                written.extend((!name.is_empty()).then(|| name.to_owned()));
+                annotate_field(whole, field, ty, is_written);
+            }
+            for name in written {
+                if !names.insert((variant, name.clone())) && is_written {
+                    mark_repeated(whole, &name);
+                }
+            }
+        }
+    }
+}
+
+/// The schema of the struct or the variant that has a field.
+fn content<'s>(schema: &'s mut Value, part: &Part, is_written: bool) -> Option<&'s mut Value> {
+    let Some(variant) = &part.variant else {
+        return Some(schema);
+    };
+    let name = variant.name(is_written)?;
+    let keyword = ["oneOf", "anyOf"]
+        .into_iter()
+        .find(|keyword| schema.get(keyword).is_some())?;
+    let mut alternatives = schema[keyword].as_array_mut()?.iter_mut();
+    let (alternative, key) = match &part.tag {
+        _ if variant.is_untagged => (alternatives.find(|one| one["title"] == name)?, None),
+        Some((tag, _)) => (
+            alternatives.find(|one| one["properties"][tag]["const"] == name)?,
+            part.content.as_deref(),
+        ),
+        None => (
+            alternatives.find(|one| one["required"][0] == name)?,
+            Some(name),
+        ),
+    };
+    match key {
+        Some(key) => property(alternative, key),
+        None => Some(alternative),
+    }
+}
+
+fn property<'s>(object: &'s mut Value, name: &str) -> Option<&'s mut Value> {
+    object.get_mut("properties")?.get_mut(name)
+}
+
+fn is_required(object: &Value, name: &str) -> bool {
+    let required = object["required"].as_array();
+    required.is_some_and(|required| required.iter().any(|one| one == name))
+}
+
+fn annotate_field(whole: &mut Value, field: &Member, ty: &str, is_written: bool) {
+    let name = field.name(is_written).unwrap_or_default();
+    let is_optional = !is_required(whole, name);
+    let schema = match field.index {
+        Some(index) => whole
+            .get_mut("prefixItems")
+            .and_then(|items| items.get_mut(index)),
+        None if name.is_empty() => return annotate_maps(whole, ty),
+        None => property(whole, name),
+    };
+    let Some(schema) = schema else { return };
+    annotate_maps(schema, ty);
+    Note::edit(schema, |note| {
+        note.required |= field.needs_value && is_optional && !is_written;
+        note.aliases.clone_from(&field.aliases);
+    });
+}
+
+/// Notes the type of the keys of each map within a field.
+fn annotate_maps(schema: &mut Value, ty: &str) {
+    let (ty, _) = unwrapped(ty);
+    let (inner, part) = match (name::base(ty), name::split(ty).1.as_slice()) {
+        _ if !name::is_library(ty) => return,
+        ("BTreeMap" | "HashMap" | "IndexMap", [key, value, ..]) => {
+            let patterns = schema["patternProperties"].as_object();
+            let pattern = patterns.and_then(|patterns| patterns.keys().next().cloned());
+            // An enum as a key has a field for each variant.
+            if pattern.is_some() || name::is_library(key) {
+                Note::edit(schema, |note| note.keys = Some(name::short(key)));
+            }
+            match pattern {
+                Some(pattern) => (*value, schema["patternProperties"].get_mut(pattern)),
+                None => (*value, schema.get_mut("additionalProperties")),
+            }
+        }
+        (_, [item, ..]) => (*item, schema.get_mut("items")),
+        _ => return,
+    };
+    if let Some(part) = part {
+        annotate_maps(part, inner);
+    }
+}
+
+/// Removes pointers and `Option`s from a type, and returns whether there was an `Option`.
+fn unwrapped(ty: &str) -> (&str, bool) {
+    match (name::base(ty), name::split(ty).1.as_slice()) {
+        ("Option", [inner]) if name::is_library(ty) => (unwrapped(inner).0, true),
+        ("Box" | "Rc" | "Arc" | "Cow", [inner, ..]) if name::is_library(ty) => unwrapped(inner),
+        _ => (ty, false),
+    }
+}
+
+/// Probing finds the fallback of an enum with a tag, but not the name of a `content` that no variant has.
+fn mark_other(schema: &mut Value, part: &Part, name: Option<&str>) {
+    match (&part.tag, &part.content) {
+        (None, _) => Note::edit(schema, |note| note.other = name.map(str::to_owned)),
+        (Some(_), Some(content)) if !field_names(schema).contains(content) => {
+            let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
+            if let Some(last) = variants.and_then(|variants| variants.last_mut()) {
+                Note::edit(last, |note| note.content = Some(content.clone()));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// schemars drops the `required` of a flattened `Option`.
+fn mark_option(whole: &mut Value, ty: &str, inner: &Value) {
+    let mut of_variants = field_names(inner);
+    of_variants.retain(|name| inner["properties"].get(name).is_none());
+    for name in inner["properties"]
+        .as_object()
+        .into_iter()
+        .flat_map(|fields| fields.keys())
+    {
+        if let Some(field) = property(whole, name) {
+            Note::edit(field, |note| {
+                note.option.get_or_insert_with(|| ty.to_owned());
+                note.beside.extend(of_variants.iter().cloned());
+                note.required |= is_required(inner, name);
+            });
+        }
+    }
+}
+
+const COMBINATIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
+
+/// The names of the fields of a struct, or of all variants of an enum.
+fn field_names(schema: &Value) -> BTreeSet<String> {
+    let own = schema["properties"].as_object().into_iter().flatten();
+    let parts = COMBINATIONS
+        .iter()
+        .filter_map(|keyword| schema[keyword].as_array());
+    let own = own.map(|(name, _)| name.clone());
+    own.chain(parts.flatten().flat_map(field_names)).collect()
+}
+
+fn mark_repeated(schema: &mut Value, name: &str) {
+    if let Some(field) = property(schema, name) {
+        return Note::edit(field, |note| note.repeated = true);
+    }
+    for keyword in COMBINATIONS {
+        let parts = schema.get_mut(keyword).and_then(Value::as_array_mut);
+        parts
+            .into_iter()
+            .flatten()
+            .for_each(|part| mark_repeated(part, name));
+    }
+}

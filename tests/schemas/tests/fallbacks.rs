@@ -1,0 +1,405 @@
+//! Changes whose payloads every JSON Schema allows, but on which serde fails or falls back in silence. `edits/` tries random ones.
+
+use std::{fs, process::Command};
+
+use outbox_contracts::{
+    check::{Options, Verdict, check},
+    service::Service,
+};
+use outbox_ui_cases::{Package, Target, cases};
+use serde_json::Value;
+
+const SCHEMA: &str = "schemas/t/v1.json";
+const SERVICE: &str = "schemas/service.json";
+
+/// The rest of a service that publishes and handles the message `M`.
+const REST: &str = r#"
+    #[outbox::handler] async fn handle(_: M) {}
+    static ROUTER: outbox::Router = outbox::router![handle];
+    #[test] fn service() {
+        outbox::schema::Service::new("shop").router(&ROUTER).publishes::<M>().assert_file("schemas/service.json")
+    }
+    fn trimmed<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+        let text: Option<String> = serde::Deserialize::deserialize(from)?;
+        Ok(text.map(|text| text.trim().to_owned()))
+    }"#;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Files {
+    Current,
+    /// As 0.1.4 wrote them, without `x-serde`.
+    Released,
+}
+
+/// The output of the tests, as an error if one has failed.
+fn run(package: &Package<'_>, mode: &str) -> Result<String, String> {
+    let ran = Command::new(package.path("case"))
+        .envs([("OUTBOX_SCHEMA", mode), ("RUST_BACKTRACE", "0")])
+        .current_dir(package.path(""))
+        .output()
+        .expect("starts");
+    let output = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
+    if ran.status.success() {
+        Ok(output)
+    } else {
+        Err(output)
+    }
+}
+
+/// In `code`, `message` and `payload` stand for the attributes.
+fn compile(package: &Package<'_>, code: &str) {
+    let code = code
+        .replace("message ", "#[outbox::message(topic = \"t\")] ")
+        .replace("payload ", "#[outbox::payload] ")
+        .replace(
+            "derived ",
+            "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)] ",
+        );
+    package
+        .compile(&(code + REST), Target::Tests)
+        .expect("compiles");
+}
+
+fn without_notes(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(without_notes),
+        Value::Object(members) => {
+            members.values_mut().for_each(without_notes);
+            members.retain(|name, value| {
+                name != "x-serde" && (name != "x-outbox-reads" || *value != serde_json::json!({}))
+            });
+        }
+        _ => {}
+    }
+}
+
+fn read(package: &Package<'_>, name: &str) -> String {
+    fs::read_to_string(package.path(name)).expect("it was written")
+}
+
+/// Accepts the old code and then the new one. Returns the result of that and the verdict of the check, for each form of the old files.
+fn change(old: &str, new: &str, forms: &[Files]) -> Vec<(Result<String, String>, Verdict)> {
+    let cases = cases!();
+    let package = cases.package("[package.metadata.outbox]\nschema = true");
+    compile(&package, old);
+    run(&package, "accept").expect("the old code is accepted");
+    let accepted = [SCHEMA, SERVICE].map(|name| (name, read(&package, name)));
+    compile(&package, new);
+    let with_files = |form: &Files| {
+        for (name, text) in &accepted {
+            let mut file: Value = text.parse().expect("JSON");
+            if *form == Files::Released {
+                without_notes(&mut file);
+            }
+            fs::write(package.path(name), file.to_string()).expect("a file");
+        }
+        let file = || Service::from_json(&read(&package, SERVICE)).expect("a service file");
+        let deployed = file();
+        if old == new {
+            let output = run(&package, "").expect("an unchanged type passes");
+            assert!(!output.contains("warning"), "{output}");
+        }
+        let result = run(&package, "accept");
+        let options = Options {
+            is_code_unchanged: true,
+            ..Options::default()
+        };
+        let report = check(&file(), &[deployed], None, &options);
+        println!("{form:?}: {:#?}", report.lines());
+        (result, report.verdict)
+    };
+    forms.iter().map(with_files).collect()
+}
+
+/// Asserts that both judges refuse the change, also with the files of the last release.
+#[track_caller]
+fn assert_refused(old: &str, new: &str, reason: &str) {
+    let results = change(old, new, &[Files::Current, Files::Released]);
+    let output = results[0].0.clone().expect_err("refused");
+    assert!(output.contains(reason), "{output}");
+    assert_eq!(results[0].1, Verdict::Breaks);
+    assert!(
+        results[1].0.is_err() && results[1].1 != Verdict::Safe,
+        "{:?}",
+        results[1]
+    );
+}
+
+#[track_caller]
+fn assert_compatible(old: &str, new: &str) {
+    for (result, verdict) in change(old, new, &[Files::Current, Files::Released]) {
+        let output = result.expect("accepted");
+        assert!(!output.contains("warning"), "{output}");
+        assert_eq!(verdict, Verdict::Safe);
+    }
+}
+
+fn gift(fields: &str) -> String {
+    format!(
+        "message struct M {{ id: u32, #[serde(flatten)] gift: Option<Gift> }} payload struct Gift {{ {fields} }}"
+    )
+}
+
+fn payment(card: &str, more: &str) -> String {
+    format!(
+        r#"message struct M {{ by: Payment }}
+        payload #[serde(tag = "kind")] enum Payment {{ Cash, Card {{ {card} }}, {more} #[serde(untagged)] Unknown(serde_json::Value) }}"#
+    )
+}
+
+fn customer(variants: &[&str]) -> String {
+    format!(
+        "message struct M {{ to: Customer }} payload #[serde(untagged)] enum Customer {{ {} }}",
+        variants.join(", ")
+    )
+}
+
+const FIRM: &str = "Firm { name: String, vat: String }";
+const PERSON: &str = "Person { name: String }";
+
+#[test]
+fn a_flattened_option_cannot_gain_a_required_field() {
+    assert_refused(
+        &gift("note: String"),
+        &gift("note: String, wrap: bool"),
+        "reads the flattened `Gift` as `None`",
+    );
+}
+
+#[test]
+fn a_flattened_option_cannot_lose_a_required_field() {
+    assert_refused(
+        &gift("note: String, wrap: bool"),
+        &gift("note: String"),
+        "(forward): serde reads the flattened `Gift`",
+    );
+}
+
+#[test]
+fn a_variant_beside_a_catch_all_cannot_gain_a_required_field() {
+    assert_refused(
+        &payment("last: u16", ""),
+        &payment("last: u16, bank: String", ""),
+        "reads `Card` as `Unknown`",
+    );
+}
+
+#[test]
+fn overlapping_untagged_variants_cannot_swap_places() {
+    assert_refused(
+        &customer(&[FIRM, PERSON]),
+        &customer(&[PERSON, FIRM]),
+        "can't read what it writes at `to`",
+    );
+    let (small, big) = ("Small(i8)", "Big(u32)");
+    assert_refused(
+        &customer(&[small, big]),
+        &customer(&[big, small]),
+        "reads `Small` as `Big`, which comes first",
+    );
+}
+
+#[test]
+fn an_untagged_variant_cannot_gain_a_required_field_or_hide_behind_another() {
+    let grown = FIRM.replace("vat", "city: String, vat");
+    assert_refused(
+        &customer(&[FIRM, PERSON]),
+        &customer(&[&grown, PERSON]),
+        "reads `Firm` as `Person`",
+    );
+    assert_refused(
+        &customer(&[PERSON]),
+        &customer(&[PERSON, FIRM]),
+        "can't read what it writes at `to`",
+    );
+}
+
+#[test]
+fn a_flattened_struct_cannot_repeat_a_name() {
+    let code = |field| {
+        format!(
+            "message struct M {{ source: String, #[serde(flatten)] meta: Meta }} payload struct Meta {{ trace: String, {field} }}"
+        )
+    };
+    for field in [
+        "#[serde(default)] source: String",
+        r#"#[serde(skip_serializing_if = "Option::is_none")] source: Option<String>"#,
+    ] {
+        assert_refused(
+            &code(""),
+            &code(field),
+            "can't read what it writes at `source`",
+        );
+    }
+}
+
+fn transfer(kind: &str, field: &str) -> String {
+    format!(
+        r#"message struct M {{ by: Payment }} {kind} #[serde(tag = "kind")] enum Payment {{ Cash, Transfer {{ iban: String, {field} }} }}"#
+    )
+}
+
+const BANK: &str = r#"#[serde(deserialize_with = "trimmed")] bank: Option<String>"#;
+
+#[test]
+fn a_later_variant_cannot_gain_an_option_that_a_function_decodes() {
+    assert_refused(
+        &transfer("payload", ""),
+        &transfer("payload", BANK),
+        "`by.bank`: added",
+    );
+    assert_compatible(
+        &transfer("payload", ""),
+        &transfer("payload", &BANK.replace("serde(", "serde(default, ")),
+    );
+}
+
+#[test]
+fn the_real_type_judges_nested_types_without_the_attribute() {
+    let derived = |code: String| code.replace("payload ", "derived ");
+    for (old, new, reason) in [
+        (
+            transfer("derived", ""),
+            transfer("derived", BANK),
+            "missing field `bank`",
+        ),
+        (
+            derived(gift("note: String")),
+            derived(gift("note: String, wrap: bool")),
+            "loses or changes this value",
+        ),
+    ] {
+        let output = change(&old, &new, &[Files::Current])
+            .remove(0)
+            .0
+            .expect_err(reason);
+        assert!(output.contains(reason), "{output}");
+    }
+}
+
+#[test]
+fn accept_warns_about_a_changed_adapter() {
+    // `serde_as` expands to such a `with`.
+    let code = |unit| {
+        format!(
+            r#"struct As<const UNIT: i64>;
+            impl<const UNIT: i64> As<UNIT> {{
+                fn serialize<S: serde::Serializer>(seconds: &i64, to: S) -> Result<S::Ok, S::Error> {{ to.serialize_i64(seconds * UNIT) }}
+                fn deserialize<'de, D: serde::Deserializer<'de>>(from: D) -> Result<i64, D::Error> {{
+                    <i64 as serde::Deserialize>::deserialize(from).map(|time| time / UNIT)
+                }}
+            }}
+            message struct M {{ #[serde(with = "As::<{unit}>")] #[schemars(with = "i64")] at: i64 }}"#
+        )
+    };
+    let (result, verdict) = change(&code(1), &code(1000), &[Files::Current]).remove(0);
+    let output = result.expect("accepted");
+    assert!(
+        output.contains("warning: message `M` (t version 1): `at`: the code changed from `As::<1>"),
+        "{output}"
+    );
+    assert_eq!(verdict, Verdict::Unknown);
+}
+
+#[test]
+fn code_that_rejects_invented_values_or_panics_causes_no_refusal() {
+    let code = |fields| {
+        let picky = r#"payload #[serde(try_from = "String")] struct Code(String);
+            impl TryFrom<String> for Code {
+                type Error = u8;
+                fn try_from(text: String) -> Result<Self, u8> { assert!(text != "1"); (text == "text").then_some(Self(text)).ok_or(0) }
+            }"#;
+        gift(fields) + picky
+    };
+    assert_compatible(
+        &code("note: String, code: Code"),
+        &code("note: String, code: Code, wrap: Option<bool>"),
+    );
+}
+
+#[test]
+fn a_wider_key_and_an_alias_that_becomes_a_field_are_refused() {
+    let map = |key| {
+        format!("message enum M {{ Empty, Bins(Vec<std::collections::BTreeMap<{key}, u8>>) }}")
+    };
+    let aliased = r#"message struct M { #[serde(alias = "title")] name: String }"#;
+    for (old, new, reason) in [
+        (map("i32"), map("i64"), "narrower type of key"),
+        (map("uuid::Uuid"), map("String"), "narrower type of key"),
+        (
+            aliased.to_owned(),
+            "message struct M { name: String, title: Option<String> }".to_owned(),
+            "duplicate",
+        ),
+    ] {
+        let [current, released] = change(&old, &new, &[Files::Current, Files::Released])
+            .try_into()
+            .expect("two");
+        assert!(current.0.expect_err(reason).contains(reason));
+        assert_eq!(current.1, Verdict::Breaks);
+        assert!(released.0.is_err() || released.0.is_ok_and(|output| output.contains("warning")));
+        assert_ne!(released.1, Verdict::Safe);
+    }
+}
+
+#[test]
+fn an_adjacent_fallback_takes_no_variant_with_data() {
+    let code = |more| {
+        format!(
+            r#"message #[serde(tag = "t", content = "c")] enum M {{ Paid, {more} #[serde(other)] Other }}"#
+        )
+    };
+    let (result, verdict) = change(&code(""), &code("Refunded(u32),"), &[Files::Current]).remove(0);
+    assert!(result.expect_err("refused").contains("(forward)"));
+    assert_eq!(verdict, Verdict::Breaks);
+    assert_compatible(&code(""), &code("Refunded,"));
+}
+
+#[test]
+fn optional_fields_cannot_move_into_a_nested_struct() {
+    let flat = gift("note: Option<String>");
+    assert_refused(
+        &flat,
+        &flat.replace("#[serde(flatten)]", ""),
+        "at `gift.note`",
+    );
+}
+
+#[test]
+fn harmless_changes_of_such_types_pass_without_a_warning() {
+    assert_compatible(
+        &gift("note: String, wrap: bool"),
+        &gift("note: String, wrap: bool, to: Option<String>"),
+    );
+    assert_compatible(
+        &payment("last: u16", ""),
+        &payment("last: u16, bank: Option<String>", "Gift { code: String },"),
+    );
+    let tagged = |fields| {
+        gift(&format!(
+            "note: String, #[serde(flatten)] wrap: Wrap, {fields}"
+        )) + r#"payload #[serde(tag = "wrap")] enum Wrap { Box, Paper }"#
+    };
+    let (result, verdict) = change(
+        &tagged(""),
+        &tagged("to: Option<String>"),
+        &[Files::Current],
+    )
+    .remove(0);
+    result.expect("accepted");
+    assert_eq!(verdict, Verdict::Safe);
+    assert_compatible(
+        &customer(&[FIRM, PERSON]),
+        &customer(&[&FIRM.replace("Firm", "Company"), PERSON]),
+    );
+    assert_compatible(&customer(&[FIRM, "Id(u32)"]), &customer(&["Id(u32)", FIRM]));
+}
+
+#[test]
+fn unchanged_types_pass_with_the_files_of_the_last_release() {
+    let code = gift(
+        "note: String, wrap: bool, by: Payment, to: Customer, bins: std::collections::BTreeMap<uuid::Uuid, u8>",
+    ) + r#"payload #[serde(tag = "kind")] enum Payment { Cash, #[serde(untagged)] Unknown(serde_json::Value) }
+        payload #[serde(untagged)] enum Customer { Small(u8), Big(u64) }"#;
+    assert_compatible(&code, &code);
+}
