@@ -1,0 +1,205 @@
+//! Random edits of a message.
+
+use crate::{
+    model::{Field, Fill, KEYS, Message, Skip, Tagging, Ty, Type, Variant, With, name},
+    runtime::Random,
+};
+
+/// Returns an edited message, and the name of the edit.
+pub(crate) fn edited(message: &Message, random: &mut Random) -> (Message, &'static str) {
+    loop {
+        let mut new = message.clone();
+        let at = random.pick(&Vec::from_iter(message.reachable(0)));
+        let variant = random.below(new.types[at].variants.len());
+        let edit = match random.below(10) {
+            0 => of_type(&mut new.types[at], random),
+            1..4 => of_variants(&mut new, at, variant, random),
+            4..7 => of_fields(&mut new, at, variant, random),
+            _ => of_field(&mut new, at, variant, random),
+        };
+        if let Some(edit) = edit.filter(|_| new.types[at] != message.types[at] && new.compiles()) {
+            return (new, edit);
+        }
+    }
+}
+
+fn of_type(ty: &mut Type, random: &mut Random) -> Option<&'static str> {
+    Some(match random.below(3) {
+        0 => {
+            ty.denies_unknown_fields ^= true;
+            "toggle deny_unknown_fields"
+        }
+        1 => {
+            ty.is_camel_case ^= true;
+            "toggle rename_all"
+        }
+        _ => {
+            *ty.tagging.as_mut()? = Tagging::random(random);
+            "change the tagging"
+        }
+    })
+}
+
+fn of_variants(
+    message: &mut Message,
+    at: usize,
+    variant: usize,
+    random: &mut Random,
+) -> Option<&'static str> {
+    let tagging = message.types[at].tagging?;
+    let mut added = message.variant(random, Some(tagging), 1);
+    let fallback = message.fallback(random);
+    let variants = &mut message.types[at].variants;
+    let other = random.below(variants.len());
+    Some(match random.below(9) {
+        0 | 1 => {
+            added.skip = random.one_in(3).then_some(Skip::Serializing);
+            variants.insert(random.below(variants.len() + 1), added);
+            "add a variant"
+        }
+        2 => {
+            variants.remove(variant);
+            "remove a variant"
+        }
+        3 | 4 => {
+            variants.swap(variant, other);
+            "swap two variants"
+        }
+        5 => {
+            variants.push(fallback);
+            "add a fallback"
+        }
+        6 => {
+            variants[variant].is_renamed ^= true;
+            variants[variant].has_alias = random.one_in(2);
+            "rename a variant"
+        }
+        7 => {
+            variants[variant].has_alias ^= true;
+            "toggle a variant's alias"
+        }
+        _ => {
+            let skip = Some(Skip::random(random)).filter(|skip| *skip != Skip::IfEmpty);
+            variants[variant].skip = skip;
+            "skip a variant"
+        }
+    })
+}
+
+fn of_fields(
+    message: &mut Message,
+    at: usize,
+    variant: usize,
+    random: &mut Random,
+) -> Option<&'static str> {
+    let mut fields = Some(&message.types[at].variants[variant])
+        .filter(|variant| variant.is_struct() && !variant.fields.is_empty())?
+        .fields
+        .clone();
+    let one = random.below(fields.len());
+    let edit = match random.below(9) {
+        0..3 => {
+            fields.push(message.field(random, 1));
+            "add a field"
+        }
+        3 | 4 => {
+            let mut field = message.field(random, 2);
+            field.ty = Ty::Option(field.ty.without_option().clone().into());
+            fields.push(field);
+            "add an Option"
+        }
+        5 | 6 => {
+            fields.remove(one);
+            "remove a field"
+        }
+        7 => {
+            fields.rotate_left(1);
+            "reorder the fields"
+        }
+        _ => {
+            let moved = fields.split_off(one);
+            fields.push(flattened(message, moved, random));
+            "move fields to a flattened struct"
+        }
+    };
+    message.types[at].variants[variant].fields = fields;
+    Some(edit)
+}
+
+fn flattened(message: &mut Message, fields: Vec<Field>, random: &mut Random) -> Field {
+    let mut ty = Ty::Named(message.types.len());
+    if random.one_in(3) {
+        ty = Ty::Option(ty.into());
+    }
+    let id = message.id();
+    message.types.push(Type {
+        tagging: None,
+        variants: vec![Variant {
+            id,
+            fields,
+            ..Variant::default()
+        }],
+        denies_unknown_fields: false,
+        is_camel_case: false,
+    });
+    Field {
+        is_flattened: true,
+        ..message.plain_field("moved", ty)
+    }
+}
+
+fn of_field(
+    message: &mut Message,
+    at: usize,
+    variant: usize,
+    random: &mut Random,
+) -> Option<&'static str> {
+    let ty = message.ty(random, 2);
+    let fields = &mut message.types[at].variants[variant].fields;
+    let one = random.below(fields.len().max(1));
+    let field = fields.get_mut(one)?;
+    Some(match random.below(11) {
+        0 if !field.name.is_empty() && !field.is_flattened => {
+            field.alias = random.one_in(2).then_some(field.name);
+            field.name = name(random);
+            "rename a field"
+        }
+        1 => {
+            field.alias = field.alias.xor(Some(name(random)));
+            "toggle a field's alias"
+        }
+        2 | 3 => {
+            field.default = random.pick(&[None, Some(Fill::Empty), Some(Fill::Function)]);
+            "change a default"
+        }
+        4 | 5 => {
+            field.skip = field.skip.xor(Some(Skip::random(random)));
+            "toggle a field's skip"
+        }
+        6 => {
+            field.with = (!random.one_in(3)).then(|| With::random(random, &field.ty));
+            "change a with"
+        }
+        7 => {
+            field.ty = match &field.ty {
+                Ty::Option(inner) => (**inner).clone(),
+                other => Ty::Option(other.clone().into()),
+            };
+            "toggle an Option"
+        }
+        8 => {
+            field.is_flattened ^= true;
+            "toggle flatten"
+        }
+        _ => match &mut field.ty {
+            Ty::Map(key, _) => {
+                *key = random.pick(&KEYS);
+                "change a map's key"
+            }
+            other => {
+                *other = ty;
+                "change a field's type"
+            }
+        },
+    })
+}

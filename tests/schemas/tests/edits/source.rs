@@ -1,0 +1,216 @@
+//! Writes a message as Rust code for [`crate::runtime`].
+
+use std::collections::BTreeSet;
+
+use crate::model::{Fallback, Field, Fill, Message, Skip, Tagging, Ty, Type, Variant, With};
+
+/// A block that evaluates to the message's `Build`. To save compile time, it reuses the unchanged types of `outer`, an enclosing block.
+pub(crate) fn build(message: &Message, outer: Option<&Message>) -> String {
+    let is_changed = |at: usize| {
+        outer.is_none_or(|outer| {
+            let mut within = message.reachable(at).into_iter();
+            within.any(|at| outer.types.get(at) != Some(&message.types[at]))
+        })
+    };
+    let changed = message
+        .reachable(0)
+        .into_iter()
+        .filter(|at| is_changed(*at));
+    let items = String::from_iter(changed.map(|at| {
+        let ty = &message.types[at];
+        format!("{}\n{}\n", definition(ty, at), observed(ty, at))
+    }));
+    let written = parts(message, Skip::Serializing);
+    let read = parts(message, Skip::Deserializing);
+    let variants = message.types.iter().flat_map(|ty| &ty.variants);
+    let catch_alls = variants.filter(|variant| {
+        let takes_anything = |field: &Field| field.name.is_empty() && field.ty == Ty::Leaf("Value");
+        variant.fallback.is_some() || variant.fields.iter().any(takes_anything)
+    });
+    let catch_alls = Vec::from_iter(catch_alls.map(|variant| variant.id));
+    format!("{items}let build = Build::of::<T0>(&{written:?}, &{read:?}, &{catch_alls:?});\n")
+}
+
+/// The definitions of the message's types, for a report.
+pub(crate) fn definitions(message: &Message) -> String {
+    let types = message.reachable(0).into_iter();
+    String::from_iter(types.map(|at| definition(&message.types[at], at) + "\n"))
+}
+
+/// The ids of the fields and variants that take part in one direction.
+fn parts(message: &Message, direction: Skip) -> Vec<usize> {
+    let is_used = |skip: Option<Skip>| skip != Some(direction) && skip != Some(Skip::Always);
+    let mut ids = BTreeSet::new();
+    let mut types = vec![0];
+    while let Some(at) = types.pop() {
+        let variants = message.types[at].variants.iter();
+        for variant in variants.filter(|variant| is_used(variant.skip)) {
+            ids.insert(variant.id);
+            for field in variant.fields.iter().filter(|field| is_used(field.skip)) {
+                ids.insert(field.id);
+                types.extend(field.ty.named());
+            }
+        }
+    }
+    ids.into_iter().collect()
+}
+
+fn definition(ty: &Type, at: usize) -> String {
+    let attribute = match at {
+        0 => "#[outbox::message(topic = \"t\")]",
+        _ => "#[outbox::payload]",
+    };
+    let serde = serde([
+        ty.tagging.and_then(|tagging| match tagging {
+            Tagging::External => None,
+            Tagging::Internal => Some(format!("tag = \"kind{at}\"")),
+            Tagging::Adjacent => Some(format!("tag = \"kind{at}\", content = \"data{at}\"")),
+            Tagging::Untagged => Some("untagged".to_owned()),
+        }),
+        flag(ty.denies_unknown_fields, "deny_unknown_fields"),
+        flag(ty.is_camel_case, "rename_all = \"camelCase\""),
+    ]);
+    match ty.tagging {
+        None => format!(
+            "{attribute} {serde}struct T{at}{}",
+            content(&ty.variants[0])
+        ),
+        Some(_) => {
+            let variants = Vec::from_iter(ty.variants.iter().map(variant)).join(", ");
+            format!("{attribute} {serde}enum T{at} {{ {variants} }}")
+        }
+    }
+}
+
+fn variant(variant: &Variant) -> String {
+    let id = variant.id;
+    let alias = if variant.is_renamed { "V" } else { "W" };
+    let serde = serde([
+        flag(variant.is_renamed, &format!("rename = \"W{id}\"")),
+        flag(variant.has_alias, &format!("alias = \"{alias}{id}\"")),
+        variant.skip.map(|skip| skipped(skip, None)),
+        flag(variant.fallback == Some(Fallback::Other), "other"),
+        flag(variant.fallback == Some(Fallback::Untagged), "untagged"),
+    ]);
+    format!("{serde}V{id}{}", content(variant))
+}
+
+fn content(variant: &Variant) -> String {
+    let fields = Vec::from_iter(variant.fields.iter().map(field)).join(", ");
+    match variant.is_struct() {
+        true => format!(" {{ {fields} }}"),
+        false if variant.is_unit => String::new(),
+        false => format!("({fields})"),
+    }
+}
+
+fn field(field: &Field) -> String {
+    let ty = type_name(&field.ty);
+    let serde = serde([
+        field.alias.map(|alias| format!("alias = \"{alias}\"")),
+        field.default.map(|fill| match fill {
+            Fill::Empty => "default".to_owned(),
+            Fill::Function => format!("default = \"filled::<{ty}>\""),
+        }),
+        field.skip.map(|skip| skipped(skip, field.ty.is_empty())),
+        flag(field.is_flattened, "flatten"),
+        field.with.map(|with| {
+            let text = match with {
+                With::Function => "deserialize_with = \"unchanged\"",
+                With::Ones => "with = \"Scaled::<1>\"",
+                With::Tens => "with = \"Scaled::<10>\"",
+                With::Seconds => "with = \"chrono::serde::ts_seconds\"",
+                With::Milliseconds => "with = \"chrono::serde::ts_milliseconds\"",
+            };
+            text.to_owned()
+        }),
+    ]);
+    let schemars = match field.with {
+        Some(With::Ones | With::Tens) => "#[schemars(with = \"u32\")] ",
+        _ => "",
+    };
+    match field.name {
+        "" => ty,
+        _ => format!("{serde}{schemars}{}: {ty}", member(field, 0)),
+    }
+}
+
+fn member(field: &Field, index: usize) -> String {
+    match field.name {
+        "" => index.to_string(),
+        name if field.is_flattened => format!("{name}{}", field.id),
+        name => name.to_owned(),
+    }
+}
+
+fn skipped(skip: Skip, is_empty: Option<&str>) -> String {
+    match skip {
+        Skip::Always => "skip".to_owned(),
+        Skip::Serializing => "skip_serializing".to_owned(),
+        Skip::Deserializing => "skip_deserializing".to_owned(),
+        Skip::IfEmpty => format!("skip_serializing_if = {:?}", is_empty.expect("a container")),
+    }
+}
+
+fn flag(is_set: bool, text: &str) -> Option<String> {
+    is_set.then(|| text.to_owned())
+}
+
+fn serde<const N: usize>(arguments: [Option<String>; N]) -> String {
+    match Vec::from_iter(arguments.into_iter().flatten())
+        .join(", ")
+        .as_str()
+    {
+        "" => String::new(),
+        arguments => format!("#[serde({arguments})] "),
+    }
+}
+
+fn type_name(ty: &Ty) -> String {
+    match ty {
+        Ty::Leaf(name) => (*name).to_owned(),
+        Ty::Option(inner) => format!("Option<{}>", type_name(inner)),
+        Ty::List(inner) => format!("Vec<{}>", type_name(inner)),
+        Ty::Map(key, inner) => format!("BTreeMap<{key}, {}>", type_name(inner)),
+        Ty::Named(at) => format!("T{at}"),
+    }
+}
+
+/// The type's implementation of `Observed`.
+fn observed(ty: &Type, at: usize) -> String {
+    let mut makes = Vec::new();
+    let mut arms = String::new();
+    for variant in &ty.variants {
+        let id = variant.id;
+        let (name, path) = match ty.tagging {
+            Some(_) => (format!("Self::V{id}"), format!("facts.variant(path, {id})")),
+            None => ("Self".to_owned(), "path.to_vec()".to_owned()),
+        };
+        let [mut values, mut patterns, mut calls] = [const { String::new() }; 3];
+        for (index, field) in variant.fields.iter().enumerate() {
+            let member = member(field, index);
+            let id = field.id;
+            values += &match field.with {
+                Some(With::Tens) => format!("{member}: u32::make(random) / 10, "),
+                _ => format!("{member}: Observed::make(random), "),
+            };
+            patterns += &format!("{member}: f{id}, ");
+            calls += &match field.is_flattened && !matches!(field.ty, Ty::Map(..)) {
+                true => format!("facts.flattened(&path, f{id}); "),
+                false => format!("facts.field(&path, {id}, f{id}); "),
+            };
+        }
+        if !matches!(variant.skip, Some(Skip::Always | Skip::Serializing)) {
+            makes.push(format!("{} => {name} {{ {values} }},", makes.len()));
+        }
+        arms += &format!("{name} {{ {patterns} }} => {{ let path = {path}; {calls} }} ");
+    }
+    format!(
+        "impl Observed for T{at} {{
+            fn make(random: &mut Random) -> Self {{ match random.below({}) {{ {} _ => unreachable!() }} }}
+            fn observe(&self, path: &[Step], facts: &mut Facts) {{ match self {{ {arms} }} }}
+        }}",
+        makes.len(),
+        makes.concat()
+    )
+}
