@@ -17,6 +17,7 @@ list_full() {
   adoption        the manual's page for an existing service: an old lock file, another driver, and TLS
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, and the site
+  schema-edits    the schema test and `outbox check` against serde, on a thousand random edits of messages
   sqlite          every behaviour on SQLite
   postgres-14     every behaviour on the oldest supported Postgres
   rabbitmq-4      the sink and the source on RabbitMQ 4
@@ -59,6 +60,7 @@ mysql_9=9.6.0
 released_tests='test(/released_(relay|command|programs)_/)'
 simulation_tests='test(::simulation::)'
 feature_tests='binary(features)'
+schema_edit_tests='binary(edits)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
 mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_|::snapshot_isolation_on::|::a_dump_is_restored_/)'
 tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|generate::frameworks|faults::galera)::/)'
@@ -256,7 +258,12 @@ job_released() {
 
 job_other() {
     prepare
-    run_tests_with_drivers "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $simulation_tests | $feature_tests | $broker_tests | $tests_with_own_servers)"
+    run_tests_with_drivers "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $simulation_tests | $feature_tests | $schema_edit_tests | $broker_tests | $tests_with_own_servers)"
+}
+
+job_schema_edits() {
+    prepare
+    NEXTEST_SUCCESS_OUTPUT=immediate run_tests "$schema_edit_tests" --test edits
 }
 
 job_features() {
