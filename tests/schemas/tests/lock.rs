@@ -443,7 +443,6 @@ fn a_removed_field_cannot_return_with_another_type_and_the_service_file_follows(
 pub struct OrderPlaced {{ pub order: i64, {field} }}
 
 #[test]
-#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn service_file() {{
     outbox::schema::Service::new("orders").publishes::<OrderPlaced>().assert_file("schemas/service.json");
 }}
@@ -598,7 +597,6 @@ fn any(_: &Paid) -> Result<(), String> { Ok(()) }
 pub enum Paid { Cash, #[serde(other)] Other }
 
 #[test]
-#[ignore = "builds a project for each change; run scripts/test --full other"]
 fn service_file() {
     outbox::schema::Service::new("orders").publishes::<Paid>().assert_file("schemas/service.json");
 }
