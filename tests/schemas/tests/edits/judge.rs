@@ -88,7 +88,7 @@ impl Build {
 
     /// Accepts the message for the first time, and then each edit of it. Prints an [`Outcome`] after the warnings of each.
     pub(crate) fn judge(&self, edits: &[fn() -> Self]) {
-        let first = self.accept(None);
+        let first = self.accept(&[]);
         let files = Path::new("schemas/t");
         let saved = ["v1.json", "v1.sample.json"].map(|name| (name, fs::read(files.join(name))));
         let deployed = self.file();
@@ -106,15 +106,15 @@ impl Build {
             };
             let report = check::check(&new.file(), std::slice::from_ref(&deployed), None, &options);
             let objection = (report.verdict != Verdict::Safe).then(|| report.lines().join("\n"));
-            print(harm, new.accept(Some(&saved)), objection);
+            print(harm, new.accept(&saved), objection);
         }
     }
 
     /// Runs the schema test in a package that has only these files. Returns its error.
-    fn accept(&self, files: Option<&[(&str, std::io::Result<Vec<u8>>)]>) -> Option<String> {
+    fn accept(&self, files: &[(&str, std::io::Result<Vec<u8>>)]) -> Option<String> {
         // The first message finds no folder.
         let _ = fs::remove_dir_all("schemas");
-        for (name, text) in files.into_iter().flatten() {
+        for (name, text) in files {
             fs::create_dir_all("schemas/t").expect("a folder");
             let text = text.as_ref().expect("an accepted file");
             fs::write(Path::new("schemas/t").join(name), text).expect("a file");
