@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use outbox::{Health, Retention, Router};
+use outbox::{Health, RelayHandle, Retention, Router};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{MIXED, OrderedTask, Task},
@@ -60,6 +60,11 @@ async fn reset(db: &Db) {
     tx.commit().await;
 }
 
+/// The row is visible a moment before the relay knows that it has written it.
+async fn is_registered(relay: &RelayHandle) {
+    eventually(LONG, async || relay.is_ready(), |is_ready| *is_ready).await;
+}
+
 async fn has_heartbeat(db: &Db) {
     let recent = format!(
         "SELECT count(*) FROM outbox_relays WHERE seen_at > {}",
@@ -72,7 +77,7 @@ async fn a_relay_registers_its_subscribers_and_groups_again_after_a_reset(db: Db
     let ((), log) = listened(move || async move {
         let (db, team) = (db.reopened().await, Team::succeeding());
         let relay = relay!(db, WITH_GROUP, team).spawn();
-        has_heartbeat(&db).await;
+        is_registered(&relay).await;
         reset(&db).await;
         has_heartbeat(&db).await;
         db.publish(&Task::named("later")).await;
@@ -90,9 +95,9 @@ async fn a_relay_registers_its_subscribers_and_groups_again_after_a_reset(db: Db
 async fn a_relay_that_reconnects_to_a_reset_database_registers_before_it_claims(db: Db) {
     let ((distant, proxy), team) = (db.behind_a_proxy().await, Team::succeeding());
     let relay = relay!(distant, ALL, team).spawn();
-    has_heartbeat(&db).await;
+    is_registered(&relay).await;
     proxy.refuse();
-    eventually(LONG, async || proxy.open(), |open| *open == 0).await;
+    troubled(&relay, "").await;
     reset(&db).await;
     db.publish(&Task::named("first")).await;
     proxy.admit();
@@ -104,7 +109,7 @@ async fn a_relay_that_reconnects_to_a_reset_database_registers_before_it_claims(
 async fn an_outage_undoes_no_unsubscribe(db: Db) {
     let (distant, proxy) = db.behind_a_proxy().await;
     let relay = relay!(distant, ALL, Team::succeeding()).spawn();
-    has_heartbeat(&db).await;
+    is_registered(&relay).await;
     proxy.refuse();
     troubled(&relay, "").await;
     let long_ago = db.ago(secs(3_600));
@@ -154,7 +159,7 @@ async fn a_dump_is_restored_beside_a_running_relay(db: Db) {
     assert!(backup.status.success(), "{backup:?}");
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team).spawn();
-    has_heartbeat(&db).await;
+    is_registered(&relay).await;
 
     let restore = move || {
         let client = client.stdin(Stdio::piped()).stdout(Stdio::null());
