@@ -5,9 +5,10 @@
 //! a row that is found is locked by its id. The lookup misses rows that are newer than the snapshot, so the index still decides races.
 //!
 //! At REPEATABLE READ, a read without a lock starts the transaction's snapshot. With `innodb_snapshot_isolation`, MariaDB then fails the
-//! transaction as soon as it locks a row that has changed since, including a row of the application. An application that never read anything
-//! would get errors only because it uses a dedup key. So there the lookup finds nothing, and the statement that checks the INSERT's outcome
-//! locks. A new key still blocks nobody. The price is that a taken key locks gaps, which READ COMMITTED avoids.
+//! transaction as soon as it locks a row that has changed since, including a row of the application. An application that never read
+//! anything would get errors only because it uses a dedup key. So there the lookup finds nothing, and the statement that checks the
+//! INSERT's outcome locks. A new key still blocks no other publisher. The price is that a taken key locks gaps, which READ COMMITTED
+//! avoids.
 
 use serde_json::{Value, json};
 
