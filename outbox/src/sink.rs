@@ -1,5 +1,6 @@
 //! Forwarding: a sink sends messages to a broker and reports the outcome of each.
 
+mod breaker;
 mod omissions;
 
 use std::{collections::BTreeMap, fmt, future::Future, time::SystemTime};
@@ -7,6 +8,8 @@ use std::{collections::BTreeMap, fmt, future::Future, time::SystemTime};
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::breaker::Breaker;
 use self::omissions::Omissions;
 use crate::{
     HandlerError,
@@ -115,12 +118,18 @@ pub trait Sink: Clone + Send + Sync + 'static {
 
 /// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable`, `ambiguous` or `unanswered`.
 #[must_use = "dropping a message without reporting its outcome counts as a failed attempt"]
-pub struct Outgoing(CallItem, Option<Box<Encoded>>, Omissions);
+pub struct Outgoing {
+    item: CallItem,
+    encoded: Option<Box<Encoded>>,
+    omissions: Omissions,
+    /// The breaker that has admitted the message, and learns of its outcome.
+    breaker: Option<Breaker>,
+}
 
 impl Outgoing {
     /// The message's id. It is the same on every attempt, so a broker or a receiver can use it to detect duplicates.
     pub fn id(&self) -> Uuid {
-        self.0.delivery.id()
+        self.item.delivery.id()
     }
 
     /// The id under which the message was published.
@@ -128,69 +137,69 @@ impl Outgoing {
     /// It differs from [`id`](Self::id) for a [subscriber's](crate::docs::subscribers) copy. A receiver that detects duplicates by
     /// this id handles a message once, even if two forwards send it.
     pub fn message_id(&self) -> Uuid {
-        self.0.delivery.message_id()
+        self.item.delivery.message_id()
     }
 
     /// The message's position among those of its key, if the topic is ordered. See [`Delivery::position`](crate::Delivery::position).
     pub fn position(&self) -> Option<&str> {
-        self.0.delivery.position()
+        self.item.delivery.position()
     }
 
     /// The message's topic.
     pub fn topic(&self) -> &'static str {
-        self.0.delivery.topic()
+        self.item.delivery.topic()
     }
 
     /// The version of the [body](Self::body).
     pub fn version(&self) -> u32 {
-        self.1
+        self.encoded
             .as_ref()
-            .map_or(self.0.version, |encoded| encoded.version)
+            .map_or(self.item.version, |encoded| encoded.version)
     }
 
     /// The outbox that the message comes from, if the relay serves [many outboxes](crate::docs::many_outboxes).
     pub fn origin(&self) -> Option<&crate::handler::origin::Origin> {
-        self.0.delivery.origin()
+        self.item.delivery.origin()
     }
 
     /// The message's key. See [`Message::key`](crate::Message::key).
     pub fn key(&self) -> Option<&str> {
-        self.0.delivery.key()
+        self.item.delivery.key()
     }
 
     /// The JSON payload, as it was published.
     pub fn payload(&self) -> &str {
-        &self.0.payload
+        &self.item.payload
     }
 
     /// The bytes to send: the result of the forward's `encode` function, or else the [payload](Self::payload).
     pub fn body(&self) -> &[u8] {
-        self.1
+        self.encoded
             .as_ref()
             .map_or(self.payload().as_bytes(), |encoded| &encoded.body)
     }
 
     /// The media type of an encoded [body](Self::body). `None` if the body is the JSON payload.
     pub fn content_type(&self) -> Option<&'static str> {
-        self.1.as_ref().map(|encoded| encoded.content_type)
+        self.encoded.as_ref().map(|encoded| encoded.content_type)
     }
 
     /// All headers that the publisher attached, including the trace context, except those that you have [removed](Self::shrink_headers).
     pub fn headers(&self) -> &BTreeMap<String, String> {
-        self.2
+        self.omissions
             .kept
             .as_ref()
-            .unwrap_or_else(|| self.0.delivery.headers())
+            .unwrap_or_else(|| self.item.delivery.headers())
     }
 
     /// When the message was published, by the database's clock.
     pub fn created_at(&self) -> SystemTime {
-        self.0.delivery.created_at()
+        self.item.delivery.created_at()
     }
 
     /// The number of this attempt, starting at 1.
     pub fn attempt(&self) -> u32 {
-        self.0.delivery.attempt()
+        self.item.delivery.attempt()
     }
 
     /// Reports that the destination has accepted the message.
@@ -263,13 +272,12 @@ impl Outgoing {
     /// }
     /// ```
     pub fn ambiguous(self, error: impl Into<HandlerError>) {
-        self.0
-            .answer(match Err::<(), _>(error.into()).into_outcome() {
-                Outcome(Err(failed)) if !failed.is_unavailable && failed.postponed_by.is_none() => {
-                    Reply::Ambiguous(failed)
-                }
-                outcome => Reply::Handled(outcome),
-            });
+        self.reply(match Err::<(), _>(error.into()).into_outcome() {
+            Outcome(Err(failed)) if !failed.is_unavailable && failed.postponed_by.is_none() => {
+                Reply::Ambiguous(failed)
+            }
+            outcome => Reply::Handled(outcome),
+        });
     }
 
     /// Reports that the destination did not answer in time, so it may or may not have the message.
@@ -289,7 +297,7 @@ impl Outgoing {
     /// }
     /// ```
     pub fn unanswered(self, why: impl fmt::Display) {
-        self.0.answer(Reply::Silence(why.to_string()));
+        self.reply(Reply::Silence(why.to_string()));
     }
 
     /// Dead-letters a message that you did not send, because its payload is invalid. Unlike [`fail`](Self::fail), this does not count as
@@ -301,11 +309,25 @@ impl Outgoing {
     /// }
     /// ```
     pub fn invalid(self, why: impl fmt::Display) {
-        self.0.answer(Reply::Undecodable(why.to_string()));
+        self.reply(Reply::Undecodable(why.to_string()));
     }
 
     fn answer(self, result: Result<(), HandlerError>) {
-        self.0.answer(Reply::Handled(result.into_outcome()));
+        self.reply(Reply::Handled(result.into_outcome()));
+    }
+
+    fn reply(self, reply: Reply) {
+        if let Some(breaker) = &self.breaker {
+            match &reply {
+                Reply::Silence(why) => breaker.failed(self.topic(), why),
+                Reply::Handled(Outcome(Err(failed))) if failed.is_unavailable => {
+                    breaker.failed(self.topic(), &failed.text);
+                }
+                Reply::Handled(_) | Reply::Ambiguous(_) => breaker.answered(self.topic()),
+                Reply::Undecodable(_) | Reply::Panicked(_) => {}
+            }
+        }
+        self.item.answer(reply);
     }
 }
 
@@ -346,11 +368,12 @@ impl Exit {
                 .encoder
                 .map(|encoder| encoder.encode(message.version, &message.payload));
             match encoded.transpose() {
-                Ok(encoded) => outgoing.push(Outgoing(
-                    message,
-                    encoded.map(Box::new),
-                    Omissions::default(),
-                )),
+                Ok(encoded) => outgoing.push(Outgoing {
+                    item: message,
+                    encoded: encoded.map(Box::new),
+                    omissions: Omissions::default(),
+                    breaker: None,
+                }),
                 Err(why) => message.answer(Reply::Undecodable(why)),
             }
         }

@@ -25,6 +25,7 @@ pub mod rng;
 pub mod roles;
 pub mod server;
 pub mod sources;
+pub mod stuck;
 pub mod support;
 pub mod switchover;
 pub mod tables;

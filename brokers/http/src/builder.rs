@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use outbox::sink::Breaker;
 use reqwest::{
     ClientBuilder, Url,
     header::{HeaderMap, HeaderName, HeaderValue},
@@ -310,6 +311,7 @@ impl HttpBuilder {
             statuses: self.statuses,
             keeps_error_body: self.keeps_error_body,
             discarder: Discarder::new(),
+            breaker: Breaker::default(),
         })))
     }
 }

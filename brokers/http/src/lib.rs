@@ -18,7 +18,7 @@ use std::{
 
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 use reqwest::{
     Client, RequestBuilder, Response, Url,
@@ -53,12 +53,22 @@ struct Inner {
     statuses: Statuses,
     keeps_error_body: bool,
     discarder: Discarder,
+    breaker: Breaker,
 }
 
 impl Http {
     /// Returns a builder that configures the sink.
     pub fn builder() -> HttpBuilder {
         HttpBuilder::new()
+    }
+
+    async fn send_all(&self, messages: Vec<Outgoing>) {
+        for message in messages {
+            match self.0.destinations.of(message.topic()) {
+                Some(url) => self.send(message, url).await,
+                None => message.unavailable("the topic has no webhook URL"),
+            }
+        }
     }
 
     /// Sends a message, and reports the result to the relay.
@@ -173,13 +183,8 @@ impl Sink for Http {
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        for message in messages {
-            let Some(url) = self.0.destinations.of(message.topic()) else {
-                message.unavailable("the topic has no webhook URL");
-                continue;
-            };
-            self.send(message, url).await;
-        }
+        let send = |messages| self.send_all(messages);
+        self.0.breaker.deliver(messages, send).await;
     }
 }
 

@@ -43,28 +43,28 @@ impl Outgoing {
     /// Sets how many of the [headers](Self::headers) you do not send, for example because the destination reserves their names. The
     /// relay counts them when you [`ack`](Self::ack) the message.
     pub fn set_skipped_headers(&self, count: usize) {
-        self.2.skipped.store(count, Relaxed);
+        self.omissions.skipped.store(count, Relaxed);
     }
 
     fn remove_headers(&mut self, remove: fn(&mut BTreeMap<String, String>)) -> bool {
-        let is_received = self.0.delivery.published_id() != self.message_id().to_string();
+        let is_received = self.item.delivery.published_id() != self.message_id().to_string();
         if !is_received {
             return false;
         }
         let mut kept = self.headers().clone();
         remove(&mut kept);
         let has_shrunk = kept.len() < self.headers().len();
-        self.2.kept = Some(kept);
+        self.omissions.kept = Some(kept);
         has_shrunk
     }
 
     pub(super) fn report_omissions(&self) {
         static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-        let Omissions { kept, skipped } = &self.2;
+        let Omissions { kept, skipped } = &self.omissions;
         let topic = self.topic();
         let removed = kept
             .as_ref()
-            .map_or(0, |kept| self.0.delivery.headers().len() - kept.len());
+            .map_or(0, |kept| self.item.delivery.headers().len() - kept.len());
         if let omitted @ 1.. = removed + skipped.load(Relaxed) {
             meter::omitted_headers(topic, omitted);
         }

@@ -6,6 +6,7 @@ mod headers;
 mod senders;
 mod statuses;
 mod stored;
+mod trouble;
 mod webhook_source;
 
 use std::{

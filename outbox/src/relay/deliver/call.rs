@@ -21,7 +21,7 @@ use crate::{
     meter,
     publish::trace_context,
     relay::{
-        scheduler::availability::Admitted,
+        scheduler::{availability::Admitted, limits::part_of_a_sink},
         setup::served::Served,
         support::{dropped, spawn_tracked},
     },
@@ -196,6 +196,7 @@ fn examined(
     admitted: &Admitted,
     answers: &mpsc::UnboundedSender<Answer>,
 ) -> Vec<CallItem> {
+    let calls_per_topic = part_of_a_sink(deliveries.run.setup.config.concurrency);
     let mut messages = Vec::with_capacity(rows.all.len());
     for number in 0..rows.all.len() {
         let Some(Joining {
@@ -225,6 +226,7 @@ fn examined(
             version: served.version,
             payload: std::mem::take(&mut leased.row.payload),
             number,
+            calls_per_topic,
             answers: answers.clone(),
         });
     }

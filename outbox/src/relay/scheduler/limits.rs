@@ -56,8 +56,14 @@ pub(crate) struct Limiter {
 /// The number of rows in flight per concurrent call, so that the next row is ready when a call ends.
 const HELD_PER_SLOT: usize = 2;
 
-/// A sink gets a quarter of the relay's slots and rows, so that one frozen broker does not stop all topics.
+/// A forwarded topic gets a quarter of the relay's slots and rows, because all of its calls may hang at once. For several topics with one
+/// destination, see `sink/breaker.rs`.
 const PART_OF_A_SINK: usize = 4;
+
+/// A forwarded topic's part of the relay's slots or rows.
+pub(crate) fn part_of_a_sink(whole: usize) -> usize {
+    (whole / PART_OF_A_SINK).max(1)
+}
 
 impl Limiter {
     /// Creates the limits that a handler's attribute sets, in a relay that holds `prefetch` rows. The handler takes `batch` messages
@@ -88,10 +94,9 @@ impl Limiter {
         [slots, prefetch]: [usize; 2],
         batch: usize,
     ) -> Self {
-        let part = |whole: usize| (whole / PART_OF_A_SINK).max(1);
-        let most = concurrency.map_or(part(slots), |calls| calls as usize);
+        let most = concurrency.map_or(part_of_a_sink(slots), |calls| calls as usize);
         let most_held = most.saturating_mul(HELD_PER_SLOT).saturating_mul(batch);
-        let sink_rows = AtomicUsize::new(part(prefetch));
+        let sink_rows = AtomicUsize::new(part_of_a_sink(prefetch));
         Self::with(Some(most), most_held, Some(sink_rows), rate)
     }
 
@@ -233,7 +238,7 @@ impl Limiter {
     /// Counts a row as in flight until the returned guard is dropped. `prefetch` is the number of such rows that would fill the relay.
     pub(crate) fn hold(self: &Arc<Self>, prefetch: usize) -> HandlerSlot {
         if let Some(sink_rows) = &self.sink_rows {
-            sink_rows.store((prefetch / PART_OF_A_SINK).max(1), Ordering::Relaxed);
+            sink_rows.store(part_of_a_sink(prefetch), Ordering::Relaxed);
         }
         self.held.fetch_add(1, Ordering::Relaxed);
         HandlerSlot(Arc::clone(self))
