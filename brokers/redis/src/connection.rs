@@ -1,22 +1,36 @@
 //! The connection that all batches share. It is replaced when it fails.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use outbox::HandlerError;
 use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
-use tokio::{sync::Mutex, time::timeout};
+use tokio::{sync::OnceCell, time::timeout};
 
 use crate::classify;
 
-/// Timeout for connecting, and for testing an existing connection.
-pub(crate) const TO_CONNECT: Duration = Duration::from_secs(5);
+/// Timeout for connecting.
+const TO_CONNECT: Duration = Duration::from_secs(5);
+
+/// Maximum time to wait for the server's next reply.
+pub(crate) const TO_ANSWER: Duration = Duration::from_secs(10);
+
+/// Why Redis may not reply.
+pub(crate) const USUAL_CAUSES: &str = "check the network, and whether the server is paused, runs a slow command or waits for its disk";
+
+/// An attempt to connect. All calls that wait for it get its result.
+type Attempt = OnceCell<Result<Ready, RedisError>>;
 
 pub(crate) struct Shared {
     client: Client,
-    current: Mutex<Option<MultiplexedConnection>>,
+    current: Mutex<Arc<Attempt>>,
 }
 
 /// A connection on which the server has just replied.
+#[derive(Clone)]
 struct Ready {
     connection: MultiplexedConnection,
     /// The server's eviction policy, if that policy can delete a stream.
@@ -32,7 +46,7 @@ impl Shared {
         }
         Self {
             client,
-            current: Mutex::new(None),
+            current: Mutex::default(),
         }
     }
 
@@ -52,17 +66,29 @@ impl Shared {
         }
     }
 
-    /// Returns the shared connection, or opens a new one if the server does not reply on it.
+    /// Returns the shared connection, or opens a new one if the server does not reply on it. No call waits for another's turn, so a frozen
+    /// server delays each of them only once.
     async fn get(&self) -> Result<Ready, RedisError> {
-        let mut current = self.current.lock().await;
+        let current = Arc::clone(&self.current());
         // Test the connection first. The server or a firewall may have closed it since the last batch, and a network that drops
         // packets causes no error.
-        if let Some(connection) = current.take()
-            && let Ok(ready) = probe(connection).await
-        {
-            *current = Some(ready.connection.clone());
-            return Ok(ready);
+        if let Some(opened) = current.get() {
+            if let Ok(ready) = opened
+                && let Ok(ready) = probe(ready.connection.clone()).await
+            {
+                return Ok(ready);
+            }
+            // Another call may have replaced the connection already.
+            let mut latest = self.current();
+            if Arc::ptr_eq(&latest, &current) {
+                *latest = Arc::default();
+            }
         }
+        let next = Arc::clone(&self.current());
+        next.get_or_init(|| self.open()).await.clone()
+    }
+
+    async fn open(&self) -> Result<Ready, RedisError> {
         // Disable the client's default response timeout, which is only half a second.
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(TO_CONNECT))
@@ -70,23 +96,30 @@ impl Shared {
         let opened = self
             .client
             .get_multiplexed_async_connection_with_config(&config);
-        let ready = probe(opened.await?).await?;
-        *current = Some(ready.connection.clone());
-        Ok(ready)
+        probe(opened.await?).await
     }
 
     /// Makes the next batch open a new connection. If a server rejects writes, another server may have replaced it at the same
     /// address.
-    pub(crate) async fn replace(&self) {
-        *self.current.lock().await = None;
+    pub(crate) fn replace(&self) {
+        *self.current() = Arc::default();
     }
+
+    /// No code panics while holding this lock.
+    fn current(&self) -> MutexGuard<'_, Arc<Attempt>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn no_reply() -> String {
+    format!("Redis did not reply within {TO_ANSWER:?}; {USUAL_CAUSES}")
 }
 
 /// Tests the connection by asking for the memory settings, which an operator can change at any time.
 async fn probe(mut connection: MultiplexedConnection) -> Result<Ready, RedisError> {
     let mut info = redis::cmd("INFO");
     info.arg("memory");
-    let answer = timeout(TO_CONNECT, info.query_async::<InfoDict>(&mut connection)).await;
+    let answer = timeout(TO_ANSWER, info.query_async::<InfoDict>(&mut connection)).await;
     let evicts_by = match answer.map_err(io::Error::from)? {
         Ok(memory) => eviction_policy(&memory),
         Err(error) if matches!(error.code(), None | Some("NOAUTH")) => return Err(error),

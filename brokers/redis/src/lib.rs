@@ -8,12 +8,12 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, stream::FuturesOrdered};
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind};
 use tokio::time::timeout;
 
-use self::connection::{Shared, TO_CONNECT};
+use self::connection::{Shared, TO_ANSWER, USUAL_CAUSES, no_reply};
 pub use self::source::{RedisReader, RedisSource};
 
 const BROKER: &str = "Redis";
@@ -21,13 +21,11 @@ const BROKER: &str = "Redis";
 /// Maximum number of messages in one batch. Their replies are awaited together.
 const BATCH: usize = 500;
 
-/// Maximum time to wait for the server's next reply.
-const TO_ANSWER: Duration = Duration::from_secs(10);
-
 /// A sink that sends messages to Redis Streams. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Redis {
     connection: Arc<Shared>,
+    breaker: Breaker,
     stream: Arc<dyn Fn(&str) -> String + Send + Sync>,
     max_len: Option<usize>,
     allow_eviction: bool,
@@ -47,6 +45,7 @@ impl Redis {
     pub fn new(client: Client) -> Self {
         Self {
             connection: Arc::new(Shared::new(client)),
+            breaker: Breaker::default(),
             stream: Arc::new(str::to_owned),
             max_len: None,
             allow_eviction: false,
@@ -145,7 +144,7 @@ impl Sink for Redis {
         let mut connection = self.connection.checked(self.allow_eviction).await?;
         let mut asked = redis::cmd("TYPE");
         asked.arg(&stream);
-        match timeout(TO_CONNECT, asked.query_async::<String>(&mut connection)).await {
+        match timeout(TO_ANSWER, asked.query_async::<String>(&mut connection)).await {
             Ok(Ok(kind)) if ["none", "stream"].contains(&&*kind) => Ok(()),
             Ok(Ok(kind)) => Err(HandlerError::dead_letter(format!(
                 "the key `{stream}` holds a {kind}, not a stream"
@@ -155,11 +154,18 @@ impl Sink for Redis {
                 ErrorKind::Server(ServerErrorKind::NoPerm) => Ok(()),
                 _ => Err(classify(error)),
             },
-            Err(_) => Err(HandlerError::unavailable("Redis did not reply in time")),
+            Err(_) => Err(HandlerError::unavailable(no_reply())),
         }
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
+        let send = |messages| self.send(messages);
+        self.breaker.deliver(messages, send).await;
+    }
+}
+
+impl Redis {
+    async fn send(&self, messages: Vec<Outgoing>) {
         let connection = match self.connection.checked(self.allow_eviction).await {
             Ok(connection) => connection,
             Err(error) => {
@@ -192,12 +198,12 @@ impl Sink for Redis {
                     is_well = false;
                     // Redis replies in order, so the remaining messages have already waited just as long.
                     patience = Duration::ZERO;
-                    message.unanswered(format!("Redis did not reply within {TO_ANSWER:?}"));
+                    message.unanswered(no_reply());
                 }
             }
         }
         if !is_well {
-            self.connection.replace().await;
+            self.connection.replace();
         }
     }
 }
@@ -216,6 +222,9 @@ fn classify(error: RedisError) -> HandlerError {
         Some("MOVED") => HandlerError::dead_letter(format!(
             "the stream is on another Redis Cluster node, and redirects are not followed: {error}"
         )),
+        _ if error.is_timeout() => {
+            HandlerError::unavailable(format!("Redis is unreachable: {error}; {USUAL_CAUSES}"))
+        }
         _ if error.is_io_error() => {
             HandlerError::unavailable(format!("Redis is unreachable: {error}"))
         }

@@ -1,6 +1,7 @@
 //! Tests that forward messages from a database to a stream on a Redis server, which each test starts itself.
 
 mod redis_source;
+mod trouble;
 
 use std::{
     collections::{HashMap, HashSet},
