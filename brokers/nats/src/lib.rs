@@ -8,6 +8,7 @@ use std::{
     fmt, iter,
     str::FromStr as _,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use async_nats::{
@@ -26,7 +27,7 @@ use async_nats::{
 use futures_util::future::join_all;
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 
 pub use self::source::{NatsReader, NatsSource};
@@ -39,7 +40,13 @@ const BATCH: usize = 500;
 /// The highest limit on unacknowledged messages that the client supports.
 const UNLIMITED: usize = u32::MAX as usize;
 
+/// How long the sink waits for an acknowledgement. The client's default of 5 s would take a stream with a slow disk for an outage.
+const TO_ACKNOWLEDGE: Duration = Duration::from_secs(10);
+
 const NOT_CONNECTED: &str = "NATS is unreachable, or rejected the client's credentials";
+
+const NOT_READING: &str =
+    "the client's send buffer is full, because NATS is unreachable or has stopped reading";
 
 /// The header that carries the message's topic.
 const TOPIC: &str = "outbox-topic";
@@ -56,6 +63,8 @@ pub struct Nats {
     check_stream: bool,
     /// The stream of each subject, as the startup check found it.
     streams: Arc<Mutex<HashMap<String, String>>>,
+    is_denied: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    breaker: Breaker,
 }
 
 impl Nats {
@@ -73,13 +82,17 @@ impl Nats {
     pub fn new(client: Client) -> Self {
         // The relay already limits the messages in flight. With a second limit here, concurrent calls could deadlock, each waiting
         // for the others' acknowledgements.
-        let jetstream = ContextBuilder::new().max_ack_inflight(UNLIMITED);
+        let jetstream = ContextBuilder::new()
+            .timeout(TO_ACKNOWLEDGE)
+            .max_ack_inflight(UNLIMITED);
         Self {
             jetstream: jetstream.build(client.clone()),
             client,
             subject: Arc::new(str::to_owned),
             check_stream: true,
             streams: Arc::default(),
+            is_denied: Arc::new(|_| false),
+            breaker: Breaker::default(),
         }
     }
 
@@ -109,6 +122,15 @@ impl Nats {
     #[must_use]
     pub fn check_stream(mut self, check: bool) -> Self {
         self.check_stream = check;
+        self
+    }
+
+    /// Sets the function that knows whether the server has just denied a publish to a subject. The client reports that only to its event
+    /// callback, which the ready-made relay owns. Not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn denials(mut self, is_denied: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        self.is_denied = Arc::new(is_denied);
         self
     }
 }
@@ -157,6 +179,13 @@ impl Sink for Nats {
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
+        let send = |messages| self.send_all(messages);
+        self.breaker.deliver(messages, send).await;
+    }
+}
+
+impl Nats {
+    async fn send_all(&self, messages: Vec<Outgoing>) {
         let mut sent = Vec::with_capacity(messages.len());
         let mut messages = messages.into_iter();
         let was_connected = self.is_connected();
@@ -164,9 +193,8 @@ impl Sink for Nats {
             match self.send(&message).await {
                 Ok(acknowledged) => sent.push(self.finish(message, Ok(acknowledged))),
                 Err(error) if error.kind() == PublishErrorKind::TimedOut => {
-                    // The server has stopped reading, and the client's send buffer is full.
                     let unsent = iter::once(message).chain(messages.by_ref());
-                    unsent.for_each(|message| message.unavailable(&error));
+                    unsent.for_each(|message| message.unavailable(NOT_READING));
                 }
                 // Without a connection the client can only guess the server's size limit.
                 Err(_) if !was_connected => message.unavailable(NOT_CONNECTED),
@@ -175,9 +203,7 @@ impl Sink for Nats {
         }
         join_all(sent).await;
     }
-}
 
-impl Nats {
     fn streams(&self) -> MutexGuard<'_, HashMap<String, String>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -209,8 +235,27 @@ impl Nats {
                 Err(error) if is_too_large(&error) && message.shrink_headers() => {
                     sent = self.send(&message).await
                 }
+                Err(error) if error.kind() == PublishErrorKind::TimedOut => {
+                    return self.timed_out(message);
+                }
                 answer => return answered(message, answer),
             }
+        }
+    }
+
+    /// The message may have been stored. If so, the stream recognizes the retry by its id and drops it.
+    fn timed_out(&self, message: Outgoing) {
+        let subject = (self.subject)(message.topic());
+        let denied = format!("the user has no permission to publish to `{subject}`");
+        if (self.is_denied)(&subject) {
+            message.unavailable(format!("NATS refused the message: {denied}"));
+        } else if self.is_connected() {
+            message.unanswered(format!(
+                "NATS did not acknowledge the message within {TO_ACKNOWLEDGE:?}; usually the server is frozen, the stream has no \
+                 leader, or {denied}"
+            ));
+        } else {
+            message.unanswered(NOT_CONNECTED);
         }
     }
 }
@@ -231,8 +276,8 @@ fn answered(message: Outgoing, answer: Result<PublishAck, PublishError>) {
 
 fn refused(message: Outgoing, error: PublishError) {
     match error.kind() {
-        // The message may have been stored. If so, the stream recognizes the retry by its id and drops it.
-        PublishErrorKind::TimedOut | PublishErrorKind::BrokenPipe => message.unanswered(error),
+        // The message may have been stored.
+        PublishErrorKind::BrokenPipe => message.unanswered(error),
         _ if is_too_large(&error) => message.fail(HandlerError::dead_letter(error)),
         _ => message.unavailable(error),
     }

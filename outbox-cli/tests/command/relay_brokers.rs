@@ -109,6 +109,42 @@ async fn large_messages_reach_redis_within_256_mib() {
 
 #[tokio::test]
 #[ignore = "needs a server; run scripts/test"]
+async fn stats_name_a_missing_permission_on_nats() {
+    let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
+    let (port, settings) = (free_port(), folder.path().join("nats.conf"));
+    let user = r#"{ user: relay, password: none, permissions: { publish: { deny: "to.>" } } }"#;
+    std::fs::write(&settings, format!("authorization {{ users: [{user}] }}")).expect("a file");
+    let _nats = Process::start(
+        Command::new("nats-server")
+            .args(["-a", "127.0.0.1", "-p", &port.to_string(), "-c"])
+            .arg(settings),
+    );
+    let connects = async || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+    eventually(LONG, connects, |answers| *answers).await;
+    let text = format!(
+        r#"
+        [forward]
+        "to.nats" = "nats.events"
+
+        [nats.events]
+        url = "nats://relay:none@127.0.0.1:{port}"
+        check_stream = false
+        "#
+    );
+    db.insert_tasks("to.nats", 1).await;
+    let relay = Running::start(&db, &text);
+    let stats = async || {
+        let output = command(&db, &["stats"]).output().await.expect("runs");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let cause = "the user has no permission to publish to `to.nats`";
+    eventually(LONG * 2, stats, |stats| stats.contains(cause)).await;
+    relay.stop().await;
+    db.remove().await;
+}
+
+#[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
 async fn the_relay_starts_without_its_destinations_and_applies_their_settings() {
     let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
     let (redis, nats) = (free_port(), free_port());

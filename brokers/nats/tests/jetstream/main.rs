@@ -2,6 +2,7 @@
 
 mod destinations;
 mod nats_source;
+mod trouble;
 
 use std::{path::Path, process::Command, time::Duration};
 

@@ -1,8 +1,14 @@
 //! `[nats.NAME]`.
 
-use std::{pin::pin, time::Duration};
+use std::{
+    collections::HashMap,
+    pin::pin,
+    time::{Duration, Instant},
+};
 
-use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, ServerAddr, connection::State};
+use async_nats::{
+    Client, ConnectErrorKind, ConnectOptions, Event, ServerAddr, ServerError, connection::State,
+};
 use outbox::{
     HandlerError,
     sink::{Outgoing, Sink},
@@ -17,6 +23,9 @@ use crate::relay::tls::{self, Tls};
 
 /// The minimum time between two connections that only look for the cause of a failure.
 const DIAGNOSIS_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long a denied publish explains the timeouts of its subject. That is a little more than the sink's timeout.
+const DENIAL_EXPLAINS: Duration = Duration::from_secs(15);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,7 +58,11 @@ impl Settings {
             tls_first: self.tls_first,
         };
         let link = connection.open().await?;
-        let mut nats = Nats::new(link.client.clone());
+        let denials = link.denials.clone();
+        let mut nats = Nats::new(link.client.clone()).denials(move |subject| {
+            let denied_at = denials.borrow().get(subject).copied();
+            denied_at.is_some_and(|at| at.elapsed() < DENIAL_EXPLAINS)
+        });
         if let Some(subject) = self.subject {
             nats = nats.subject(move |topic| subject.of(topic));
         }
@@ -103,6 +116,7 @@ impl Connection {
         }
         let (failed, failures) = watch::channel(());
         let (report, failure) = watch::channel(None);
+        let (denied, denials) = watch::channel(HashMap::new());
         tokio::spawn(diagnose(
             options.clone(),
             servers.clone(),
@@ -116,12 +130,22 @@ impl Connection {
                 match event {
                     Event::ClientError(_) => failed.send_replace(()),
                     Event::Connected => drop(report.send_replace(None)),
+                    Event::ServerError(ServerError::Other(text)) => {
+                        denied.send_modify(|denials| {
+                            denials.retain(|_, at: &mut Instant| at.elapsed() < DENIAL_EXPLAINS);
+                            denials.extend(denied_subject(&text).map(|it| (it, Instant::now())));
+                        });
+                    }
                     _ => {}
                 }
                 async {}
             });
         let client = options.connect(servers).await.map_err(|_| INVALID)?;
-        Ok(Link { client, failure })
+        Ok(Link {
+            client,
+            failure,
+            denials,
+        })
     }
 
     /// Uses `user:password@` or `token@` from the URL, which the client would ignore, unless the settings have a login.
@@ -151,6 +175,12 @@ impl Connection {
     }
 }
 
+/// Reads the subject from `Permissions Violation for Publish to "orders.placed"`.
+fn denied_subject(error: &str) -> Option<String> {
+    let (_, quoted) = error.split_once("Violation for Publish to \"")?;
+    Some(quoted.split_once('"')?.0.to_owned())
+}
+
 /// Repeats a failed connection to get its error. A client that reconnects by itself reports a rejected certificate as just "IO error".
 async fn diagnose(
     options: ConnectOptions,
@@ -177,6 +207,8 @@ async fn diagnose(
 pub(crate) struct Link {
     pub(crate) client: Client,
     failure: watch::Receiver<Option<String>>,
+    /// When the server last denied a publish to each subject.
+    denials: watch::Receiver<HashMap<String, Instant>>,
 }
 
 impl Link {
