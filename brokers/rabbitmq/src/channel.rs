@@ -1,26 +1,17 @@
-//! A RabbitMQ channel with a dedicated connection.
+//! Publishes a batch on a channel, and checks a destination.
 
-use std::{collections::HashSet, time::Duration};
+use std::collections::HashSet;
 
 use lapin::{
-    BasicProperties, Confirmation, Connection, Error, ErrorKind, ExchangeKind,
-    options::{
-        BasicPublishOptions, ConfirmSelectOptions, ExchangeDeclareOptions, QueueDeclareOptions,
-    },
+    BasicProperties, Confirmation, Error, ErrorKind, ExchangeKind,
+    options::{BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions},
     protocol::{AMQPErrorKind, AMQPSoftError, basic::gen_properties},
     types::{FieldTable, ShortString},
-    uri::AMQPUri,
 };
 use outbox::{HandlerError, sink::Outgoing};
 use tokio::time::{Instant, timeout_at};
 
-use crate::server::Server;
-
-/// Timeout for connecting. A server that is starting may accept a connection and never respond on it.
-const TO_CONNECT: Duration = Duration::from_secs(10);
-
-/// Timeout for publishing a batch and receiving its confirmations.
-const TO_CONFIRM: Duration = Duration::from_secs(30);
+use crate::connection::{Channel, TO_CONFIRM};
 
 /// The reply codes with which the server closes a channel or connection because of one message's contents.
 const ABOUT_A_MESSAGE: [u16; 5] = [311, 406, 501, 502, 505];
@@ -36,42 +27,13 @@ pub(crate) struct Route {
 
 /// The result of sending a batch.
 pub(crate) enum Sent {
-    /// Every message's outcome has been reported. `is_well` is true if the channel can be reused.
-    All { is_well: bool },
-    /// One of these messages made the server close the channel. The others may have been delivered.
+    /// Every message's outcome has been reported.
+    All,
+    /// A message made the server close the channel or the connection. The others may have been delivered.
     Refused(Vec<Outgoing>, Error),
 }
 
-pub(crate) struct Channel {
-    channel: lapin::Channel,
-    /// Closed when it is dropped.
-    connection: Connection,
-}
-
 impl Channel {
-    pub(crate) async fn open(server: &Server) -> Result<Self, HandlerError> {
-        let uri = server.uri().map_err(HandlerError::unavailable)?;
-        connecting(Self::connect(server, uri))
-            .await
-            .map_err(HandlerError::unavailable)
-    }
-
-    async fn connect(server: &Server, uri: AMQPUri) -> Result<Self, Error> {
-        let connection = server.connect(uri).await?;
-        let channel = connection.create_channel().await?;
-        channel
-            .confirm_select(ConfirmSelectOptions::default())
-            .await?;
-        Ok(Self {
-            channel,
-            connection,
-        })
-    }
-
-    pub(crate) fn is_open(&self) -> bool {
-        self.connection.status().connected() && self.channel.status().connected()
-    }
-
     /// Checks that the headers fit into one frame, as AMQP requires. An oversized frame would close the connection and lose the
     /// confirmations of other messages.
     fn check_size(&self, properties: &BasicProperties) -> Result<(), String> {
@@ -79,7 +41,7 @@ impl Channel {
         let encoded =
             encoded.map_err(|error| format!("cannot encode the message's headers: {error}"))?;
         let bytes = HEADER_FRAME_OVERHEAD + encoded.write.len();
-        let limit = self.connection.configuration().frame_max() as usize;
+        let limit = self.frame_max();
         if bytes > limit {
             return Err(format!(
                 "the message's headers need {bytes} bytes, but the connection's `frame_max` allows {limit}; move large \
@@ -91,7 +53,7 @@ impl Channel {
 
     /// Sends a batch and reports each message's outcome, except for the messages that it returns in `Sent::Refused`.
     pub(crate) async fn send(
-        &self,
+        self,
         messages: Vec<Outgoing>,
         route: &Route,
         properties_of: impl Fn(&Outgoing) -> BasicProperties,
@@ -104,7 +66,7 @@ impl Channel {
         let until = Instant::now() + TO_CONFIRM;
         let mut sent = Vec::with_capacity(messages.len());
         let mut failed = Vec::new();
-        let mut is_well = true;
+        let mut has_timed_out = false;
         'messages: for mut message in messages {
             let mut properties = properties_of(&message);
             while let Err(why) = self.check_size(&properties) {
@@ -118,14 +80,14 @@ impl Channel {
             let key = route.key.clone();
             let payload = message.body();
             let published = self
-                .channel
+                .amqp()
                 .basic_publish(exchange, key, options, payload, properties);
             match timeout_at(until, published).await {
                 Ok(Ok(confirmed)) => sent.push((message, confirmed)),
                 Ok(Err(error)) => failed.push((message, error)),
                 Err(_) => {
-                    is_well = false;
-                    message.unanswered("RabbitMQ did not accept the message in time");
+                    has_timed_out = true;
+                    message.unavailable(self.silence());
                 }
             }
         }
@@ -139,8 +101,9 @@ impl Channel {
                     continue;
                 }
                 Err(_) => {
-                    is_well = false;
-                    message.unanswered("RabbitMQ did not confirm the message in time");
+                    has_timed_out = true;
+                    // All messages of a topic go the same way, so no message is to blame for a missing confirmation.
+                    message.unavailable(self.silence());
                     continue;
                 }
             };
@@ -163,29 +126,19 @@ impl Channel {
                 message.unavailable("RabbitMQ rejected the message (nack); a queue may be full");
             }
         }
+        if !has_timed_out {
+            self.release();
+        }
         let about = failed.iter().find(|(_, error)| is_about_a_message(error));
         if let Some(error) = about.map(|(_, error)| error.clone()) {
             let messages = failed.into_iter().map(|(message, _)| message);
             return Sent::Refused(messages.collect(), error);
         }
-        is_well &= failed.is_empty();
         for (message, error) in failed {
             message.unavailable(error);
         }
-        Sent::All { is_well }
+        Sent::All
     }
-}
-
-/// Limits the time of an attempt to connect, and describes its failure.
-pub(crate) async fn connecting<T>(
-    attempt: impl Future<Output = Result<T, Error>>,
-) -> Result<T, String> {
-    let ended = tokio::time::timeout(TO_CONNECT, attempt).await;
-    let ended = ended.map_err(|_| "the connection to RabbitMQ timed out")?;
-    ended.map_err(|error| match error.kind() {
-        ErrorKind::IOError(_) => format!("RabbitMQ is unreachable: {error}"),
-        _ => error.to_string(),
-    })
 }
 
 fn is_about_a_message(error: &Error) -> bool {
@@ -193,11 +146,10 @@ fn is_about_a_message(error: &Error) -> bool {
 }
 
 /// Checks that the exchange exists or, for the default exchange, that the queue exists.
-pub(crate) async fn check(server: &Server, route: &Route) -> Result<(), HandlerError> {
+pub(crate) async fn check(open: Channel, route: &Route) -> Result<(), HandlerError> {
     let exchange = route.exchange.as_str();
     let key = route.key.as_str();
-    let open = Channel::open(server).await?;
-    let channel = &open.channel;
+    let channel = open.amqp();
     let asked = if exchange.is_empty() {
         let options = QueueDeclareOptions {
             passive: true,
@@ -214,6 +166,7 @@ pub(crate) async fn check(server: &Server, route: &Route) -> Result<(), HandlerE
         let asked = channel.exchange_declare(exchange.into(), kind, options, FieldTable::default());
         asked.await
     };
+    open.release();
     let Err(error) = asked else {
         return Ok(());
     };

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod channel;
+mod connection;
 mod server;
 mod source;
 
@@ -12,13 +13,13 @@ use lapin::{
 };
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
-use tokio::sync::Mutex;
 
 pub use self::source::{RabbitMqReader, RabbitMqSource};
 use self::{
-    channel::{Channel, Route, Sent},
+    channel::{Route, Sent, channel_error},
+    connection::Shared,
     server::Server,
 };
 
@@ -28,7 +29,7 @@ const BROKER: &str = "RabbitMQ";
 const BATCH: usize = 500;
 
 /// The largest payload that every RabbitMQ version accepts by default.
-const LARGEST: usize = 16 * 1024 * 1024;
+const ALWAYS_ACCEPTED: usize = 16 * 1024 * 1024;
 
 /// Maximum length, in bytes, of a header name, an exchange name or a routing key.
 const LONGEST_NAME: usize = 255;
@@ -40,9 +41,8 @@ pub struct RabbitMq {
     exchange: Arc<str>,
     routing_key: Arc<dyn Fn(&str) -> String + Send + Sync>,
     largest: usize,
-    /// Only one batch is sent at a time. The client attaches a returned message to whichever confirmation arrives next, so the sink
-    /// needs all confirmations of a batch to know which messages were returned.
-    channel: Arc<Mutex<Option<Channel>>>,
+    connection: Arc<Shared>,
+    breaker: Breaker,
 }
 
 impl RabbitMq {
@@ -56,8 +56,9 @@ impl RabbitMq {
             server: Server::new(address.into()),
             exchange: "".into(),
             routing_key: Arc::new(str::to_owned),
-            largest: LARGEST,
-            channel: Arc::default(),
+            largest: usize::MAX,
+            connection: Arc::default(),
+            breaker: Breaker::default(),
         }
     }
 
@@ -84,8 +85,8 @@ impl RabbitMq {
         self
     }
 
-    /// Sets the maximum payload size that the server accepts, in bytes. A larger message is dead-lettered without being sent,
-    /// because it would make the server close the channel. Default: 16 MiB.
+    /// Sets the maximum payload size, in bytes. A larger message is dead-lettered without being sent. By default, the server's
+    /// `max_message_size` decides.
     ///
     /// ```
     /// let rabbitmq = outbox_rabbitmq::RabbitMq::new("amqp://127.0.0.1").max_size(128 * 1024 * 1024);
@@ -141,10 +142,18 @@ impl Sink for RabbitMq {
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let route = self.route(topic).map_err(HandlerError::dead_letter)?;
-        channel::check(&self.server, &route).await
+        let channel = self.connection.channel(&self.server).await;
+        channel::check(channel.map_err(HandlerError::unavailable)?, &route).await
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
+        let send = |messages| self.send(messages);
+        self.breaker.deliver(messages, send).await;
+    }
+}
+
+impl RabbitMq {
+    async fn send(&self, messages: Vec<Outgoing>) {
         let Some(first) = messages.first() else {
             return;
         };
@@ -168,16 +177,21 @@ impl Sink for RabbitMq {
             );
             message.fail(HandlerError::dead_letter(text));
         }
-        let mut held = self.channel.lock().await;
-        let mut waiting = vec![messages];
+        // The server may close the channel for a large message, which would lose the confirmations of the others.
+        let (small, large): (Vec<_>, Vec<_>) = messages
+            .into_iter()
+            .partition(|message| message.body().len() <= ALWAYS_ACCEPTED);
+        let mut waiting = Vec::from_iter(large.into_iter().map(|message| vec![message]));
+        waiting.extend((!small.is_empty()).then_some(small));
+        self.publish(waiting, &route).await;
+    }
+
+    /// Sends the batches one after another, from the last to the first.
+    async fn publish(&self, mut waiting: Vec<Vec<Outgoing>>, route: &Route) {
+        let mut own_connection = None;
         while let Some(messages) = waiting.pop() {
-            // Take the channel out of the mutex, so that a cancelled call drops it instead of leaving it with outstanding
-            // confirmations.
-            let open = match held.take() {
-                Some(channel) if channel.is_open() => Ok(channel),
-                _ => Channel::open(&self.server).await,
-            };
-            let channel = match open {
+            let connection = own_connection.as_ref().unwrap_or(&*self.connection);
+            let channel = match connection.channel(&self.server).await {
                 Ok(channel) => channel,
                 Err(error) => {
                     for message in messages.into_iter().chain(waiting.into_iter().flatten()) {
@@ -186,18 +200,21 @@ impl Sink for RabbitMq {
                     return;
                 }
             };
-            match channel.send(messages, &route, properties).await {
-                Sent::All { is_well } => *held = is_well.then_some(channel),
-                Sent::Refused(mut messages, error) if messages.len() == 1 => {
-                    if let Some(message) = messages.pop() {
-                        message.fail(HandlerError::dead_letter(error));
-                    }
-                }
-                // Resend each message alone, to find the one that closes the channel.
-                Sent::Refused(messages, _) => {
-                    waiting.extend(messages.into_iter().map(|message| vec![message]));
-                }
+            let Sent::Refused(mut messages, error) =
+                channel.send(messages, route, properties).await
+            else {
+                continue;
+            };
+            if channel_error(&error).is_none() && own_connection.is_none() {
+                // The server has closed the shared connection, perhaps for a message of another call.
+                own_connection = Some(Shared::default());
+            } else if let [_] = messages[..]
+                && let Some(message) = messages.pop()
+            {
+                message.fail(HandlerError::dead_letter(error));
             }
+            // Resend each message alone, to find the one that is refused.
+            waiting.extend(messages.into_iter().map(|message| vec![message]));
         }
     }
 }

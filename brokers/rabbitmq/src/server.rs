@@ -1,8 +1,11 @@
 //! Opens the connections of the sink and the source.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use lapin::{Connection, ConnectionProperties, Error, uri::AMQPUri};
+use lapin::{Connection, ConnectionProperties, Error, ErrorKind, uri::AMQPUri};
+
+/// Timeout for connecting. A server that is starting may accept a connection and never respond on it.
+const TO_CONNECT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -34,6 +37,18 @@ impl Server {
         }
         Connection::connect_uri(uri, ConnectionProperties::default()).await
     }
+}
+
+/// Limits the time of an attempt to connect, and describes its failure.
+pub(crate) async fn connecting<T>(
+    attempt: impl Future<Output = Result<T, Error>>,
+) -> Result<T, String> {
+    let ended = tokio::time::timeout(TO_CONNECT, attempt).await;
+    let ended = ended.map_err(|_| "the connection to RabbitMQ timed out")?;
+    ended.map_err(|error| match error.kind() {
+        ErrorKind::IOError(_) => format!("RabbitMQ is unreachable: {error}"),
+        _ => error.to_string(),
+    })
 }
 
 /// lapin's own TLS settings can add a CA, but cannot stop trusting those of the system.

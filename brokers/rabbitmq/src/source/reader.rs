@@ -36,10 +36,7 @@ use super::{
     RabbitMqSource,
     record::{earlier_deliveries, record},
 };
-use crate::{
-    LONGEST_NAME,
-    channel::{channel_error, connecting},
-};
+use crate::{LONGEST_NAME, channel::channel_error, server::connecting};
 
 /// How long the reader waits for the first message of a batch.
 const TO_WAIT: Duration = Duration::from_secs(2);

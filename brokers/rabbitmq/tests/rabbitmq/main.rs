@@ -5,6 +5,7 @@
 
 mod destinations;
 mod rabbitmq_source;
+mod trouble;
 
 use std::{
     collections::HashSet,
@@ -70,6 +71,9 @@ async fn all_scenarios_pass_on_one_server() {
         a_missing_exchange_or_permission_costs_no_attempt,
         an_unavailable_topic_does_not_block_other_topics,
         a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt,
+        trouble::a_slow_server_gets_each_message_once,
+        trouble::unusual_keys_are_delivered,
+        trouble::the_server_decides_whether_a_message_is_too_large,
     );
     failed.extend(failures!(
         &server;
@@ -83,6 +87,10 @@ async fn all_scenarios_pass_on_one_server() {
         rabbitmq_source::foreign_messages_are_read,
         rabbitmq_source::a_source_refuses_unsafe_queues_and_wrong_settings,
     ));
+    failed.extend(failures!(&server; trouble::ten_topics_on_a_frozen_server_leave_room_for_others));
+    // A scenario that has failed may have left the server frozen.
+    server.signal("-CONT");
+    failed.extend(failures!(&server; trouble::an_alarm_is_named_and_holds_up_only_its_topics));
     failed.extend(failures!(
         &mut server;
         no_message_is_lost_and_a_relay_can_start_after_the_server_is_killed,
@@ -115,13 +123,15 @@ const FRUGAL: &str = "+S 1 +stbt u +sbwt none +sbwtdcpu none +sbwtdio none";
 struct Server {
     folder: tempfile::TempDir,
     ports: [u16; 3],
-    /// The port mapper, which is stopped after the server.
-    _register: Process,
+    /// The port mapper, which is stopped after the server. The nodes of a cluster share that of the first.
+    _register: Option<Process>,
     process: Child,
 }
 
 fn start(folder: &Path, ports: [u16; 3]) -> Child {
     std::fs::write(folder.join("plugins"), "[].").expect("a file");
+    let settings = "max_message_size = 20000000\n";
+    std::fs::write(folder.join("rabbitmq.conf"), settings).expect("a file");
     command(server_program(), folder, ports)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -171,6 +181,23 @@ impl Server {
             "-port",
             &ports[2].to_string(),
         ]));
+        Self::start(folder, ports, Some(register)).await
+    }
+
+    /// Starts another node, which joins this one's cluster.
+    async fn join(&self) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [ours, theirs] = [&self.folder, &folder].map(|it| it.path().join(".erlang.cookie"));
+        std::fs::copy(ours, theirs).expect("a cookie");
+        let node = Self::start(folder, [free_port(), free_port(), self.ports[2]], None).await;
+        let join = format!("join_cluster outbox{}@localhost", self.ports[0]);
+        for words in ["stop_app", &join, "start_app"] {
+            node.control(words).await;
+        }
+        node
+    }
+
+    async fn start(folder: tempfile::TempDir, ports: [u16; 3], register: Option<Process>) -> Self {
         let process = start(folder.path(), ports);
         let server = Self {
             folder,
