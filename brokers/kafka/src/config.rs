@@ -9,6 +9,14 @@ const ACKS: [&str; 2] = ["acks", "request.required.acks"];
 const TIMEOUT: [&str; 2] = ["message.timeout.ms", "delivery.timeout.ms"];
 const LINGER: [&str; 2] = ["linger.ms", "queue.buffering.max.ms"];
 
+const MAX_BYTES: &str = "message.max.bytes";
+
+/// Lets the broker decide whether a record is too large. A broker closes the connection instead if a request exceeds 100 MiB.
+const LARGEST_RECORD: &str = "100000000";
+
+/// librdkafka's own default for [`MAX_BYTES`], which also limits a batch.
+const LARGEST_BATCH: u64 = 1_000_000;
+
 const IDEMPOTENCE: &str = "enable.idempotence";
 
 /// Adds the defaults to the application's configuration, and creates the first producer with the result.
@@ -25,6 +33,14 @@ pub(crate) fn complete(
             config.set(names[0], value);
         }
     }
+    if config.get(MAX_BYTES).is_none() {
+        config.set(MAX_BYTES, LARGEST_RECORD);
+        // A broker would reject larger batches of small records, which would then be sent one by one.
+        let batch = config.get("batch.size").and_then(|it| it.parse().ok());
+        if batch > Some(LARGEST_BATCH) {
+            config.set("batch.size", LARGEST_BATCH.to_string());
+        }
+    }
     if config.get(IDEMPOTENCE).is_none() {
         let mut idempotent = config.clone();
         idempotent.set(IDEMPOTENCE, "true");
@@ -39,8 +55,16 @@ pub(crate) fn complete(
     Ok((config, producer))
 }
 
+/// Whether the partitioner is librdkafka's default, which sends each record with an empty key to a random partition.
+pub(crate) fn scatters_empty_keys(config: &ClientConfig) -> bool {
+    values(config, ["partitioner"]).all(|name| name == "consistent_random")
+}
+
 /// The values of a setting under any of its names. librdkafka also accepts per-topic settings with the prefix `topic.`.
-fn values<'c>(config: &'c ClientConfig, names: [&'static str; 2]) -> impl Iterator<Item = &'c str> {
+fn values<'c, const N: usize>(
+    config: &'c ClientConfig,
+    names: [&'static str; N],
+) -> impl Iterator<Item = &'c str> {
     let spellings = names
         .into_iter()
         .flat_map(|name| [name.to_owned(), format!("topic.{name}")]);

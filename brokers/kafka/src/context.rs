@@ -1,9 +1,10 @@
 //! The client context of all producers and consumers. It wraps the application's context, so that the sink and the source need no type
-//! parameter, and remembers why a broker refused a connection, which librdkafka reports only to the context.
+//! parameter. It also remembers why a connection failed, which librdkafka reports only to the context, and limits how often it passes that on.
 
 use std::{
+    collections::HashMap,
     error::Error,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -15,13 +16,26 @@ use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode as Code},
 };
 
-/// How long a refusal explains other errors. librdkafka repeats a persistent error about every 30 s.
+/// How long a failed connection explains other errors. librdkafka repeats a persistent error about every 30 s.
 const RECENT: Duration = Duration::from_secs(60);
+
+/// The minimum time between two reports of one kind about connections. While Kafka is down, librdkafka makes up to 20 a second.
+const REPORT_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct Context {
     application: Arc<dyn AnyContext>,
-    refusal: Arc<Mutex<Option<(Instant, String)>>>,
+    failures: Arc<Mutex<Failures>>,
+}
+
+#[derive(Default)]
+struct Failures {
+    /// The last failure of TLS or of the login.
+    refusal: Option<(Instant, String)>,
+    /// The last connection that was lost or could not be opened.
+    disconnection: Option<(Instant, String)>,
+    /// When the application last got a report of each kind.
+    reported: HashMap<String, Instant>,
 }
 
 /// A type-erased [`ClientContext`].
@@ -61,21 +75,46 @@ impl Context {
         openssl_sys::init();
         Self {
             application: Arc::new(application),
-            refusal: Arc::default(),
+            failures: Arc::default(),
         }
-    }
-
-    fn refused(&self, reason: &str) {
-        let mut refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
-        *refusal = Some((Instant::now(), reason.to_owned()));
     }
 
     /// Describes a recent failure of TLS or of the login.
     pub(crate) fn refusal(&self) -> Option<String> {
-        let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
-        let (at, reason) = refusal.as_ref()?;
-        (at.elapsed() < RECENT).then(|| format!("Kafka refused the connection: {reason}"))
+        let reason = recent(self.failures().refusal.as_ref())?;
+        Some(format!("Kafka refused the connection: {reason}"))
     }
+
+    /// Describes a connection that has recently failed for another reason.
+    pub(crate) fn disconnection(&self) -> Option<String> {
+        recent(self.failures().disconnection.as_ref())
+    }
+
+    /// Whether to pass on a report of this kind.
+    fn is_due(&self, kind: &str) -> bool {
+        let reported = &mut self.failures().reported;
+        let is_due = reported
+            .get(kind)
+            .is_none_or(|at| at.elapsed() >= REPORT_PAUSE);
+        if is_due {
+            reported.insert(kind.to_owned(), Instant::now());
+        }
+        is_due
+    }
+
+    /// No code panics while holding this lock.
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn just_now(reason: &str) -> Option<(Instant, String)> {
+    Some((Instant::now(), reason.to_owned()))
+}
+
+fn recent(failure: Option<&(Instant, String)>) -> Option<String> {
+    let (at, reason) = failure?;
+    (at.elapsed() < RECENT).then(|| reason.clone())
 }
 
 impl ClientContext for Context {
@@ -85,9 +124,13 @@ impl ClientContext for Context {
         // Logs are polled before errors, so a consumer's short poll may never get as far as the error.
         let signs = ["SSL handshake failed", "SSL alert", "SASL"];
         if facility == "FAIL" && signs.iter().any(|sign| message.contains(sign)) {
-            self.refused(message);
+            self.failures().refusal = just_now(message);
         }
-        self.application.on_log(level, facility, message);
+        let is_limited =
+            ["FAIL", "REQTMOUT"].contains(&facility) && !matches!(level, RDKafkaLogLevel::Debug);
+        if !is_limited || self.is_due(facility) {
+            self.application.on_log(level, facility, message);
+        }
     }
 
     fn stats_raw(&self, statistics: &[u8]) {
@@ -95,13 +138,20 @@ impl ClientContext for Context {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        // TLS 1.3 rejects a client certificate after the handshake, which librdkafka reports as a transport failure.
-        if let Some(code) = error.rdkafka_error_code()
-            && (matches!(code, Code::Authentication | Code::SSL) || reason.contains("SSL alert"))
-        {
-            self.refused(reason);
+        let code = error.rdkafka_error_code();
+        match code {
+            Some(Code::Authentication | Code::SSL) => self.failures().refusal = just_now(reason),
+            // TLS 1.3 rejects a client certificate after the handshake, which librdkafka reports as a transport failure.
+            Some(_) if reason.contains("SSL alert") => self.failures().refusal = just_now(reason),
+            Some(Code::BrokerTransportFailure | Code::Resolve) => {
+                self.failures().disconnection = just_now(reason);
+            }
+            Some(Code::AllBrokersDown | Code::OperationTimedOut) => {}
+            _ => return self.application.on_error(error, reason),
         }
-        self.application.on_error(error, reason);
+        if self.is_due(&format!("{code:?}")) {
+            self.application.on_error(error, reason);
+        }
     }
 
     fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {

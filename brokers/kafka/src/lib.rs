@@ -11,7 +11,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 use rdkafka::{
     ClientConfig, ClientContext,
@@ -21,7 +21,10 @@ use rdkafka::{
 };
 
 pub use self::source::{KafkaReader, KafkaSource};
-use self::{context::Context, producer::Producer};
+use self::{
+    context::Context,
+    producer::{Pending, Producer},
+};
 
 const BROKER: &str = "Kafka";
 
@@ -42,6 +45,10 @@ const TOPIC_RECHECK_PAUSE: Duration = Duration::from_millis(250);
 /// How often the startup check looks for a refused connection, which would otherwise show only as a timeout.
 const REFUSAL_POLL: Duration = Duration::from_millis(250);
 
+const USUAL_CAUSES: &str = "usually the partition's leader is unreachable, or fewer replicas are in sync than `min.insync.replicas` requires";
+
+const SIZE_LIMITS: &str = "check the topic's `max.message.bytes`, and the producer's `message.max.bytes` if you have set it";
+
 /// A sink that sends messages to Kafka. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Kafka {
@@ -52,6 +59,9 @@ pub struct Kafka {
     topic: Arc<dyn Fn(&str) -> String + Send + Sync>,
     /// The CloudEvents `source`, if CloudEvents are enabled.
     source: Option<Arc<str>>,
+    /// The partitioner treats an empty key like none.
+    scatters_empty_keys: bool,
+    breaker: Breaker,
 }
 
 /// The error returned for an invalid configuration.
@@ -127,6 +137,8 @@ impl Kafka {
         let mut unbatched = config.clone();
         unbatched.set("batch.num.messages", "1");
         Ok(Self {
+            scatters_empty_keys: config::scatters_empty_keys(&config),
+            breaker: Breaker::default(),
             batching: Arc::new(Producer::new(config, context.clone(), Some(first))),
             unbatched: Arc::new(Producer::new(unbatched, context.clone(), None)),
             context,
@@ -190,14 +202,8 @@ impl Sink for Kafka {
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        let sends = messages
-            .into_iter()
-            .map(|message| self.send(&self.batching, message));
-        // One invalid record makes the broker reject the whole batch, which can include records from concurrent calls. So resend
-        // each rejected record alone.
-        for (message, _) in join_all(sends).await.into_iter().flatten() {
-            self.send_alone(message).await;
-        }
+        let send = |messages| self.send_all(messages);
+        self.breaker.deliver(messages, send).await;
     }
 }
 
@@ -243,12 +249,27 @@ impl Kafka {
         }
     }
 
+    async fn send_all(&self, messages: Vec<Outgoing>) {
+        let sends = messages
+            .into_iter()
+            .map(|message| self.send(&self.batching, message));
+        // One invalid record makes the broker reject the whole batch, which can include records from concurrent calls. So resend
+        // each rejected record alone.
+        for (message, _) in join_all(sends).await.into_iter().flatten() {
+            self.send_alone(message).await;
+        }
+    }
+
     async fn send_alone(&self, mut message: Outgoing) {
         while let Some((rejected, error)) = self.send(&self.unbatched, message).await {
             message = rejected;
             match error.rdkafka_error_code() {
-                Some(Code::MessageSizeTooLarge | Code::MessageBatchTooLarge)
-                    if message.shrink_headers() => {}
+                Some(Code::MessageSizeTooLarge | Code::MessageBatchTooLarge) => {
+                    if !message.shrink_headers() {
+                        let why = format!("{error}; {SIZE_LIMITS}");
+                        return message.fail(HandlerError::dead_letter(why));
+                    }
+                }
                 Some(Code::InvalidDifferentRecord) => return message.unavailable(error),
                 _ => return message.fail(HandlerError::dead_letter(error)),
             }
@@ -257,7 +278,7 @@ impl Kafka {
 
     /// Sends a message and reports its outcome. If the broker rejects the contents of the batch, returns the message and the error
     /// instead, without reporting an outcome.
-    async fn send(&self, by: &Producer, message: Outgoing) -> Option<(Outgoing, KafkaError)> {
+    async fn send(&self, by: &Arc<Producer>, message: Outgoing) -> Option<(Outgoing, KafkaError)> {
         let producer = match by.current() {
             Ok(producer) => producer,
             Err(error) => {
@@ -267,22 +288,45 @@ impl Kafka {
         };
         let topic = (self.topic)(message.topic());
         let headers = record::headers(&message, self.source.as_deref());
-        let record = record::of(&message, &topic, headers);
-        match producer.send(record, TIMEOUT).await {
+        let mut record = record::of(&message, &topic, headers);
+        if self.scatters_empty_keys && message.key() == Some("") && message.position().is_some() {
+            // The key of an ordered topic must stay in one partition. This one matches the key's CRC32, which is 0.
+            record = record.partition(0);
+        }
+        let mut pending = Pending {
+            of: by,
+            producer: &producer,
+            topic: &topic,
+            is_answered: false,
+        };
+        let sent = producer.send(record, TIMEOUT).await;
+        pending.is_answered = !matches!(&sent, Err((error, _)) if is_timeout(error));
+        match sent {
             Ok(_) => message.ack(),
             Err((error, _)) if is_about_contents(&error) => return Some((message, error)),
             Err((error, _)) => {
                 if producer::is_over(&error) || producer.client().fatal_error().is_some() {
                     by.discard(&producer);
                 }
-                match self.context.refusal() {
-                    Some(refusal) => message.unavailable(format!("{error}; {refusal}")),
-                    None => message.unavailable(error),
-                }
+                message.unavailable(self.explained(&error));
             }
         }
         None
     }
+
+    /// librdkafka retries most failures until the record times out, and then reports only that.
+    fn explained(&self, error: &KafkaError) -> String {
+        match (self.context.refusal(), self.context.disconnection()) {
+            (Some(refusal), _) => format!("{error}; {refusal}"),
+            _ if !is_timeout(error) => error.to_string(),
+            (None, Some(why)) => format!("{error}; {USUAL_CAUSES}; a connection has failed: {why}"),
+            (None, None) => format!("{error}; {USUAL_CAUSES}"),
+        }
+    }
+}
+
+fn is_timeout(error: &KafkaError) -> bool {
+    error.rdkafka_error_code() == Some(Code::MessageTimedOut)
 }
 
 fn check_name(name: &str) -> Result<(), String> {

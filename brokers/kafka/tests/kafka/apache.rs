@@ -1,6 +1,10 @@
 //! The sink and the source on the three Apache Kafka brokers of `scripts/kafka`. Run them with `scripts/test --full kafka`.
 
-use std::{collections::BTreeSet, fs, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    process::Command,
+};
 
 use outbox::{
     Sink as _,
@@ -12,7 +16,7 @@ use outbox_tests::{
     accounts::{ACCOUNTS_10, AccountChanged, Judge, change, follow},
     crossing::{self, Crossing},
     eventually,
-    forwarding::{delivers, ends},
+    forwarding::{delivers, ends, forwarded},
     recorder::{TASK, Task},
     relay,
     sources::{self, gaps, lags, numbers, take},
@@ -504,6 +508,51 @@ async fn a_topic_that_is_recreated_under_a_running_relay_loses_no_record() {
     }
     ends(&db, relay, 50, 0).await;
     assert_eq!(app.judge.done()["a"], Vec::from_iter(1..=50));
+}
+
+/// librdkafka ignores a partition's new leader if its epoch is lower than the one that the producer knows.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "belongs to a job; run scripts/test --full kafka"]
+async fn the_sink_follows_a_topic_that_is_recreated_after_a_killed_leader() {
+    let (topic, db) = (new_topic(1, &[]).await, Db::sqlite().await);
+    let relay = relay!(db, IN_ORDER, topic.sink(); max_attempts(1)).spawn();
+    let killed = Killed::leader_of(&topic);
+    let is_replaced = |now: &Option<i32>| now.is_some_and(|node| node != killed.0);
+    let second = eventually(LONG * 2, async || leader(&topic), is_replaced).await;
+    let second = second.expect("a leader");
+    drop(killed);
+    change(&db, &ACCOUNTS_10, 1..=1).await;
+    forwarded(&db).await;
+
+    let admin: AdminClient<_> = topic.config.create().expect("a client");
+    let options = AdminOptions::new();
+    let deleted = admin.delete_topics(&[&topic.name], &options).await;
+    deleted.expect("deletes");
+    let replicas: &[i32] = &[second % 3 + 1, second];
+    let partitions = [replicas];
+    let again = NewTopic::new(&topic.name, 1, TopicReplication::Variable(&partitions));
+    let create = async || {
+        let created = admin.create_topics([&again], &options).await;
+        created.expect("an answer")
+    };
+    eventually(LONG, create, |results| results[0].is_ok()).await;
+    let topic = Topic::at(&servers("PLAINTEXT"), &topic.name);
+    topic.wait_for_leaders(1).await;
+    change(&db, &ACCOUNTS_10, 2..=11).await;
+    ends(&db, relay, 110, 0).await;
+
+    let mut numbers = BTreeMap::<_, Vec<_>>::new();
+    for record in take(&mut topic.reader().await, 100).await {
+        let body = record["body"].as_str().expect("a body");
+        let change: AccountChanged = serde_json::from_str(body).expect("a change");
+        numbers
+            .entry(change.account)
+            .or_default()
+            .push(change.number);
+    }
+    for account in ACCOUNTS_10 {
+        assert_eq!(numbers[account], Vec::from_iter(2..=11));
+    }
 }
 
 /// `rdkafka` does not show the epoch, so Confluent's Python client reads it.

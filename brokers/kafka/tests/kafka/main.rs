@@ -5,6 +5,7 @@ mod context;
 mod debezium;
 mod kafka_source;
 mod topic;
+mod trouble;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -268,7 +269,9 @@ async fn an_oversized_record_is_dead_lettered_and_the_others_are_delivered() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let ids = db.publish_all(&Task::numbered(4)).await;
     db.enlarge_task(ids[2], 1_200_000).await;
-    let relay = relay!(db, ROUTER, Kafka::new(broker.config()).expect("a sink")).spawn();
+    let mut config = broker.config();
+    config.set("message.max.bytes", "1000000");
+    let relay = relay!(db, ROUTER, Kafka::new(config).expect("a sink")).spawn();
     ends(&db, relay, 3, 1).await;
     db.remove().await;
 }
