@@ -4,6 +4,8 @@ use outbox::{HandlerError, sink::Outgoing};
 
 use crate::entry::{Entry, TIMEOUT, calls};
 
+const NO_RESPONSE: &str = "AWS did not respond in time; check the network, including proxies, security groups and VPC endpoints";
+
 /// The differences between SNS and SQS.
 pub(crate) trait Service: Sync {
     /// Maximum total size of the entries in one call. A larger entry is sent alone, and the service decides whether to accept it.
@@ -46,26 +48,26 @@ pub(crate) enum Failure {
 
 impl Answer {
     /// Reports the outcome of the entry `id`, like [`Failure::report`].
-    fn report(&self, id: &str, message: Outgoing) -> Option<Outgoing> {
+    fn report(&self, id: &str, entry: Entry) -> Option<Entry> {
         if self.taken.iter().any(|taken| taken == id) {
-            message.ack();
+            entry.ack();
             return None;
         }
         // Dropping the message counts as a failed attempt.
         let refused = self.refused.iter().find(|refused| refused.id == id)?;
-        Failure::from(refused).report(message)
+        Failure::from(refused).report(entry)
     }
 }
 
 impl Failure {
-    /// Reports the failure, or returns the message if it is worth sending again with fewer headers.
-    fn report(&self, mut message: Outgoing) -> Option<Outgoing> {
+    /// Reports the failure, or returns the entry if it is worth sending again with fewer attributes.
+    fn report(&self, mut entry: Entry) -> Option<Entry> {
         match self {
-            Self::Unavailable(why) => message.unavailable(why),
-            Self::Silence(why) => message.unanswered(why),
+            Self::Unavailable(why) => entry.message.unavailable(why),
+            Self::Silence(why) => entry.message.unanswered(why),
             // A destination can have a lower `MaximumMessageSize`, whose refusal has no code of its own.
-            Self::Refused(_) if message.drop_large_headers() => return Some(message),
-            Self::Refused(why) => message.fail(HandlerError::dead_letter(why.clone())),
+            Self::Refused(_) if entry.shrink() => return Some(entry),
+            Self::Refused(why) => entry.message.fail(HandlerError::dead_letter(why.clone())),
         }
         None
     }
@@ -81,20 +83,25 @@ pub(crate) async fn deliver<S: Service>(
     let entry = |message| Entry::new(message, destination, S::CALL_BYTES, always_topic);
     let mut waiting = calls(messages.into_iter().map(entry).collect(), S::CALL_BYTES);
     while let Some(call) = waiting.pop() {
-        let sent = tokio::time::timeout(TIMEOUT, service.send(destination, &call)).await;
-        let sent = sent
-            .unwrap_or_else(|_| Err(Failure::Silence("AWS did not respond in time".to_owned())));
+        let Ok(sent) = tokio::time::timeout(TIMEOUT, service.send(destination, &call)).await else {
+            // The remaining calls would each wait just as long.
+            let unsent = waiting.into_iter().flatten();
+            unsent.for_each(|entry| entry.message.unavailable(NO_RESPONSE));
+            return call
+                .into_iter()
+                .for_each(|entry| entry.message.unanswered(NO_RESPONSE));
+        };
         if matches!(sent, Err(Failure::Refused(_))) && call.len() > 1 {
             // One invalid entry fails the whole call, so resend each entry alone.
             waiting.extend(call.into_iter().map(|entry| vec![entry]));
             continue;
         }
-        for (n, Entry { message, .. }) in call.into_iter().enumerate() {
+        for (n, entry) in call.into_iter().enumerate() {
             let smaller = match &sent {
-                Ok(answer) => answer.report(&n.to_string(), message),
-                Err(failure) => failure.report(message),
+                Ok(answer) => answer.report(&n.to_string(), entry),
+                Err(failure) => failure.report(entry),
             };
-            waiting.extend(smaller.map(|message| vec![entry(message)]));
+            waiting.extend(smaller.map(|entry| vec![entry]));
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Converts messages to batch entries that respect the limits of SNS and SQS.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use outbox::{HandlerError, sink::Outgoing};
@@ -41,8 +45,14 @@ pub(crate) struct Entry {
     pub(crate) attributes: BTreeMap<String, String>,
     /// The message group, if the destination is FIFO.
     pub(crate) group: Option<String>,
-    /// The body, if the forward has its own encoding.
-    base64: Option<String>,
+    /// The body, if it is not the payload as it was published.
+    body: Option<String>,
+    call_bytes: usize,
+    always_topic: bool,
+    /// A header is in the attribute `headers`, and also has an attribute of its own.
+    repeats_a_header: bool,
+    /// A header that could be an attribute is only in `headers`, where a filter does not see it.
+    hides_a_header: bool,
 }
 
 impl Entry {
@@ -56,56 +66,112 @@ impl Entry {
             let id = message.id().to_string();
             message.key().map_or(id, group)
         });
-        // A consumer needs the topic to decode an encoded body.
-        let always_topic = always_topic || message.content_type().is_some();
+        let body = match message.content_type() {
+            Some(_) if message.body().is_empty() => Some(EMPTY_BODY.to_owned()),
+            Some(_) => Some(STANDARD.encode(message.body())),
+            None => escaped(message.payload()),
+        };
         let mut entry = Self {
-            attributes: attributes(&message, always_topic),
+            attributes: BTreeMap::new(),
             group,
-            base64: message
-                .content_type()
-                .map(|_| STANDARD.encode(message.body())),
+            body,
+            call_bytes,
+            // A consumer needs the topic to decode an encoded body.
+            always_topic: always_topic || message.content_type().is_some(),
+            repeats_a_header: false,
+            hides_a_header: false,
             message,
         };
-        while entry.is_enlarged_by_headers(call_bytes) && entry.message.shrink_headers() {
-            entry.attributes = attributes(&entry.message, always_topic);
-        }
-        if !always_topic {
-            entry.add_if_room(TOPIC, entry.message.topic(), call_bytes);
-        }
-        // A subscriber's copy has this attribute already, or has it in `headers`.
-        let published = entry.message.message_id().to_string();
-        entry.add_if_room(MESSAGE_ID, &published, call_bytes);
+        entry.set_attributes();
+        entry.repeat_packed_headers();
         entry
     }
 
     pub(crate) fn body(&self) -> &str {
-        match self.base64.as_deref() {
-            None => self.message.payload(),
-            Some("") => EMPTY_BODY,
-            Some(base64) => base64,
+        self.body.as_deref().unwrap_or(self.message.payload())
+    }
+
+    /// Reports that the service has accepted the message.
+    pub(crate) fn ack(self) {
+        static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+        let topic = self.message.topic();
+        let is_first = || WARNED.lock().is_ok_and(|mut topics| topics.insert(topic));
+        if self.hides_a_header && is_first() {
+            tracing::warn!(
+                topic,
+                id = %self.message.id(),
+                "some headers did not fit into attributes of their own, so a subscription's filter does not see them; publish fewer \
+                 or smaller headers; further cases are not logged"
+            );
+        }
+        self.message.ack();
+    }
+
+    /// Leaves out attributes after a refusal, and returns whether there were any to leave out.
+    pub(crate) fn shrink(&mut self) -> bool {
+        let has_shrunk = self.repeats_a_header || self.message.drop_large_headers();
+        if has_shrunk {
+            self.hides_a_header |= std::mem::take(&mut self.repeats_a_header);
+            self.set_attributes();
+        }
+        has_shrunk
+    }
+
+    fn set_attributes(&mut self) {
+        self.attributes = attributes(&self.message, self.always_topic);
+        while self.is_enlarged_by_headers() && self.message.shrink_headers() {
+            self.attributes = attributes(&self.message, self.always_topic);
+        }
+        if !self.always_topic {
+            self.add_if_room(TOPIC, self.message.topic());
+        }
+        // A subscriber's copy has this attribute already, or has it in `headers`.
+        self.add_if_room(MESSAGE_ID, &self.message.message_id().to_string());
+    }
+
+    /// Gives the free attributes to packed headers, in the order of their names, because a filter cannot look into `headers`.
+    fn repeat_packed_headers(&mut self) {
+        if !self.attributes.contains_key("headers") {
+            return;
+        }
+        for (name, value) in self.message.headers().clone() {
+            // A consumer would take these for the message's own.
+            let is_reserved = ["key", TOPIC, MESSAGE_ID, ENCODING].contains(&name.as_str());
+            if is_reserved
+                || self.attributes.contains_key(&name)
+                || !is_name(&name)
+                || !is_value(&value)
+            {
+                continue;
+            }
+            match self.add_if_room(&name, &value) {
+                true => self.repeats_a_header = true,
+                false => self.hides_a_header = true,
+            }
         }
     }
 
     /// Whether the entry exceeds a size limit that its body meets.
-    fn is_enlarged_by_headers(&self, call_bytes: usize) -> bool {
+    fn is_enlarged_by_headers(&self) -> bool {
         let added = self.body().len()..self.bytes();
-        added.contains(&call_bytes) || added.contains(&LARGEST)
+        added.contains(&self.call_bytes) || added.contains(&LARGEST)
     }
 
-    /// Adds an optional attribute. It never displaces a header's attribute, which the filter of a subscription may depend on, and
-    /// never makes the entry exceed a size limit that it would otherwise meet.
-    fn add_if_room(&mut self, name: &str, value: &str, call_bytes: usize) {
+    /// Adds an optional attribute, and returns whether there was room. It never displaces another attribute, which the filter of a
+    /// subscription may depend on, and never makes the entry exceed a size limit that it would otherwise meet.
+    fn add_if_room(&mut self, name: &str, value: &str) -> bool {
         let without = self.bytes();
-        let limit = if without <= call_bytes {
-            call_bytes
+        let limit = if without <= self.call_bytes {
+            self.call_bytes
         } else {
             LARGEST
         };
-        if self.attributes.len() < MOST_ATTRIBUTES
-            && without + attribute_bytes(name, value) <= limit
-        {
+        let has_room = self.attributes.len() < MOST_ATTRIBUTES
+            && without + attribute_bytes(name, value) <= limit;
+        if has_room {
             self.attributes.insert(name.to_owned(), value.to_owned());
         }
+        has_room
     }
 
     /// The entry's size, as it counts toward the limit of a call.
@@ -203,15 +269,17 @@ fn with_headers(
     }
     if !together.is_empty() {
         let together = serde_json::Value::from_iter(together).to_string();
-        // JSON allows these two characters, but an attribute does not.
-        own.insert(
-            "headers".to_owned(),
-            together
-                .replace('\u{fffe}', r"\ufffe")
-                .replace('\u{ffff}', r"\uffff"),
-        );
+        own.insert("headers".to_owned(), escaped(&together).unwrap_or(together));
     }
     own
+}
+
+/// Escapes the two characters that JSON allows, but SNS and SQS do not. Returns `None` if the text has neither.
+fn escaped(json: &str) -> Option<String> {
+    (json.contains('\u{fffe}') || json.contains('\u{ffff}')).then(|| {
+        json.replace('\u{fffe}', r"\ufffe")
+            .replace('\u{ffff}', r"\uffff")
+    })
 }
 
 fn is_name(name: &str) -> bool {

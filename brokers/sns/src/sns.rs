@@ -9,7 +9,7 @@ use aws_sdk_sns::{
 };
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 
 use crate::{
@@ -25,6 +25,7 @@ pub struct Sns {
     client: Client,
     arn: Arc<dyn Fn(&str) -> String + Send + Sync>,
     always_send_topic: bool,
+    breaker: Breaker,
 }
 
 impl Sns {
@@ -42,6 +43,7 @@ impl Sns {
             client,
             arn: Arc::new(arn),
             always_send_topic: false,
+            breaker: Breaker::default(),
         }
     }
 
@@ -125,7 +127,9 @@ impl Sink for Sns {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         if let Some(first) = messages.first() {
             let destination = (self.arn)(first.topic());
-            call::deliver(self, &destination, messages, self.always_send_topic).await;
+            let send =
+                |messages| call::deliver(self, &destination, messages, self.always_send_topic);
+            self.breaker.deliver(messages, send).await;
         }
     }
 }

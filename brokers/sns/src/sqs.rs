@@ -9,7 +9,7 @@ use aws_sdk_sqs::{
 };
 use outbox::{
     HandlerError,
-    sink::{Outgoing, SendsBytes, Sink},
+    sink::{Breaker, Outgoing, SendsBytes, Sink},
 };
 
 use crate::{
@@ -25,6 +25,7 @@ pub struct Sqs {
     client: Client,
     url: Arc<dyn Fn(&str) -> String + Send + Sync>,
     always_send_topic: bool,
+    breaker: Breaker,
 }
 
 impl Sqs {
@@ -42,6 +43,7 @@ impl Sqs {
             client,
             url: Arc::new(url),
             always_send_topic: false,
+            breaker: Breaker::default(),
         }
     }
 
@@ -124,7 +126,9 @@ impl Sink for Sqs {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         if let Some(first) = messages.first() {
             let destination = (self.url)(first.topic());
-            call::deliver(self, &destination, messages, self.always_send_topic).await;
+            let send =
+                |messages| call::deliver(self, &destination, messages, self.always_send_topic);
+            self.breaker.deliver(messages, send).await;
         }
     }
 }

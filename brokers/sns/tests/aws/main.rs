@@ -1,6 +1,7 @@
 //! Tests that forward messages from a database to SNS topics and SQS queues on a local emulator, which each test starts itself.
 
 mod played;
+mod trouble;
 
 use std::collections::HashSet;
 
@@ -47,7 +48,8 @@ macro_rules! client {
     }};
 }
 
-// Declared here, so that it can use `client!`.
+// Declared here, so that they can use `client!`.
+mod filters;
 mod sqs_source;
 
 impl Aws {
@@ -422,7 +424,10 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
             [&numbered[..6], &["outbox-topic"]].concat(),
             [&numbered[..6], &["headers"]].concat(),
         ),
-        (numbered.to_vec(), vec!["headers", "outbox-topic"]),
+        (
+            numbered.to_vec(),
+            [&numbered[..4], &["headers", "outbox-topic"]].concat(),
+        ),
     ] {
         let (mut tx, task) = (db.begin().await, Task::named("task"));
         let publication = headers
