@@ -44,7 +44,8 @@ impl LaneBacklogs {
         let mut left = all;
         for n in backlogs {
             let limit = loads[n].unused.min(MOST_PER_LANE).max(limits[n]).min(all);
-            // A lane that got only the remainder would miss its large claim, and it could be the same lane each time.
+            // A lane gets its whole limit or nothing. If it got the few rows that are left, that would count as its turn, and the next
+            // claim would begin after it. With a steady load, the same lane could come last each time, and fall behind the others.
             limits[n] = if limit <= left { limit } else { 0 };
             left = left.saturating_sub(limit);
             if limits[n] > 0 {

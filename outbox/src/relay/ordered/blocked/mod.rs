@@ -1,6 +1,13 @@
 //! Knows which keys are blocked, and which of them to claim from next.
 //!
 //! The deliveries block keys as their messages fail. Other relays and operators change them too, so they are also listed from the table.
+//!
+//! A blocked key's rows move out of the lane into a queue of their own, which costs one more write for each. If they stayed, every claim
+//! would have to scan past them, and one key with a dead letter and a million messages would slow all others in its lane. If they waited in
+//! memory, they would fill the relay, and keep the lane from moving.
+//!
+//! The listing runs beside the deliveries, so it can be older than a failure whose outcome is not yet recorded. It therefore never unblocks
+//! a key that had rows in flight when it began. Such a key's next message could otherwise overtake the one that has just failed.
 
 mod predecessors;
 

@@ -1,5 +1,8 @@
-//! Claims from the queues of blocked keys. The keys rotate, and alternate with the lanes, so that neither many failing keys nor a long
-//! backlog can keep the other from being delivered.
+//! Claims from the queues of blocked keys.
+//!
+//! These claims compete with those from the lanes for the same room in the relay. If blocked keys always went first, a thousand keys that
+//! keep failing would stop all healthy ones. If the lanes did, a retry would wait for the end of any backlog. So the two kinds alternate,
+//! and each claim from the queues continues with the keys that the last one did not reach.
 
 use tokio::time::Instant;
 

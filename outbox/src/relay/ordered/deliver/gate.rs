@@ -5,7 +5,8 @@
 //! committed before this one or with it.
 //!
 //! If the earlier message is about to be delivered, the later one waits in memory. Otherwise it blocks its key for a while, so that it
-//! takes no room from other keys.
+//! takes no room from other keys. Blocking costs a write for each of the key's rows and delays it, which would be wasted on the common wait
+//! of a few milliseconds. Waiting in memory alone would let a few keys behind a dead letter fill the relay.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -2,6 +2,10 @@
 //!
 //! A message that fails becomes the head of its key's queue in the table. The key's other in-flight messages are moved into the
 //! queue behind it. See [`lane`](crate::row::lane).
+//!
+//! A key's next message starts as soon as the previous one has succeeded, before that outcome is recorded. Waiting for the record would
+//! limit a key to one message for each round trip to the database. The price is that a crash can repeat several messages of a key instead
+//! of one. They are repeated in order.
 
 mod batches;
 pub(crate) mod gate;

@@ -3,6 +3,10 @@
 //! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its *quota*, and
 //! relays below their quota acquire those. Other relays wait for a few polls. So a lane normally moves at most twice when a relay joins or leaves.
 //!
+//! Abandoned lanes ignore the quota because the relay cannot know who else is alive: a killed relay is still counted for a while, and its
+//! share would wait for that long. Surplus lanes respect it, or the relay that polls first would get them all and have to release them
+//! again. Each move stops a lane's keys for up to a poll, so an uneven division for a few seconds is the smaller harm.
+//!
 //! A relay also releases the lanes that it *declines* (see `scheduler/step_back/`), and acquires those only if no other relay does. It
 //! erases its name from them, so that every peer takes them for abandoned, and acquires them at once.
 //!

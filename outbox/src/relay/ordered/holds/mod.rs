@@ -3,6 +3,11 @@
 //! After acquiring a lane, a relay first *restores* it: it waits until the previous holder's leases have expired, and makes the rows
 //! that were left claimed pending again. Whenever the relay cannot be sure of a lane's state, for example after it lost a lease, it
 //! *restarts* the lane by restoring it in the same way.
+//!
+//! The wait stops all keys of the lane for up to a lease, although only a few may have been in flight. But an expired hold does not prove
+//! that the previous holder has stopped: it may only be cut off from the database, and its handlers may run until their leases end. A new
+//! holder that claimed earlier could run a key's next message beside them. A relay that releases a lane has nothing in flight there, so the
+//! wait follows only a crash or a lost connection.
 
 pub(super) mod balance;
 mod renew;

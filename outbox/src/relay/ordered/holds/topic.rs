@@ -178,7 +178,9 @@ impl TopicHolds {
             self.lanes[lane] = if stays {
                 Lane::Held
             } else if in_flight[lane] > 0 {
-                // A call may hang in a declined lane. Its other keys are claimed after every second poll.
+                // A lane is released only once nothing is in flight, and nothing is claimed while it leaves. A call that hangs would
+                // therefore stop the lane's other keys until its timeout. So the lane alternates between the two states with each poll,
+                // which can delay the move. A relay that is known to be broken has no use for more rows, and just waits.
                 match declined[lane] && may_be_sound && self.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,
                     false => Lane::Leaving,
@@ -209,7 +211,7 @@ impl TopicHolds {
                     idle.push(number);
                     Lane::Free
                 }
-                // A call may hang in the lane, so its other keys are claimed after every second poll.
+                // Alternate as in `choose_surplus`, in case a call hangs in the lane.
                 _ if *own == Lane::Leaving => Lane::Held,
                 _ => Lane::Leaving,
             };
