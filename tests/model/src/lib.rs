@@ -8,4 +8,3 @@ pub mod leases;
 pub mod row;
 pub mod search;
 pub mod spread;
-pub mod wake;
