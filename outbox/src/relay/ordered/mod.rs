@@ -19,11 +19,11 @@
 //!
 //! | state | the relay |
 //! |---|---|
-//! | `Free` | does not hold the lane. If no other relay does either, it acquires the lane at its next poll |
+//! | `Free` | does not hold the lane. It acquires one without a holder at its next poll, or a peer's surplus if it is below its quota |
 //! | `Taken` | holds it, but claims nothing. It waits until all leases in the lane have expired, and makes those rows pending again |
 //! | `Held` | claims from the lane, and from the queues of its blocked keys |
-//! | `Leaving` | claims nothing more, and finishes the rows in flight. The lane is beyond its quota, or is meant for a peer |
-//! | `Released` | leaves it to the others for a few polls, and takes it back if none wants it |
+//! | `Leaving` | claims nothing more, and finishes the rows in flight. It can return to `Held`, because each poll chooses anew |
+//! | `Released` | leaves the free lane to the others for a few polls, and acquires it if none wants it |
 //!
 //! A lane whose hold has expired, for example during a pause of the process, becomes `Free` from any state. Independently of its state, a
 //! lane is *stopped* when one of its rows loses its lease or is released without a call. Its rows that have not started are then released
@@ -38,9 +38,12 @@
 //! | blocked until a time | pending in the key's own *queue*, with the failed one first | that time comes; the holder then claims from the queue |
 //! | blocked by a dead letter | in that queue, behind the dead letter | an operator redrives, discards or skips it |
 //!
-//! A postponement or an outage blocks a key as a failure does, but uses no attempt. With `ordered(pass)`, a dead letter blocks nothing. A
-//! key counts as blocked until its queue is empty, and a row that is claimed from the lane meanwhile moves to the end of the queue without a
-//! call. The queue is in the table (the column `blocked_key`), so a blocked key has nothing in flight and survives any change of the holder.
+//! A postponement or an outage blocks a key as a failure does, but uses no attempt. An outage also makes the whole topic wait. With
+//! `ordered(pass)`, a dead letter blocks nothing.
+//!
+//! A key counts as blocked until its queue is empty, and a row that is claimed from the lane meanwhile moves into the queue without a call.
+//! The queue is in the table (the column `blocked_key`), so a waiting key has nothing in flight, and survives any change of the holder.
+//! Wherever a row is, it keeps the position that it got when it was published. So does a dead letter that is redriven.
 //!
 //! # An example
 //!
@@ -58,10 +61,10 @@
 //! If A had been killed during the call of 2 instead, B would have acquired the lane after the hold's 10 s. It would have stayed `Taken`, for
 //! all of its keys, until A's leases expired after at most 30 s. B would then have begun with the first message whose outcome was not
 //! recorded, which can be 1, and each row that A had in flight would have used an attempt. A row that is in flight during two crashes in a
-//! row gets an isolated run, and blocks its key until then.
+//! row gets an isolated run, and blocks its key until then. A crash in that run makes it a dead letter, even with attempts left.
 //!
 //! If 2 had kept failing on A until half of its attempts were used, A would have *offered* it, by releasing the lane to a peer (see
-//! `scheduler/step_back/`). If it fails there too, it ends as a dead letter, and 3 waits for an operator.
+//! `scheduler/step_back/`). If it uses up its attempts all the same, it is a dead letter, and 3 waits for an operator.
 //!
 //! # The parts
 //!

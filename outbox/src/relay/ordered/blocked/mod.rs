@@ -2,7 +2,7 @@
 //!
 //! The deliveries block keys as their messages fail. Other relays and operators change them too, so they are also listed from the table.
 //!
-//! A blocked key's rows move out of the lane into a queue of their own, which costs one more write for each. If they stayed, every claim
+//! A blocked key's rows move out of the lane into a queue of their own, which costs further writes for each. If they stayed, every claim
 //! would have to scan past them, and one key with a dead letter and a million messages would slow all others in its lane. If they waited in
 //! memory, they would fill the relay, and keep the lane from moving.
 //!

@@ -5,8 +5,8 @@
 //! `outbox_lanes`. When the next holder restores the lane, it clears the tokens of the listed rows that still exist, and counts one
 //! attempt for each. A late settle from the previous holder then matches no row. Rows without a token are claimed by an ordinary UPDATE.
 //!
-//! An UPDATE of each row would be simpler, but it writes a new version of the row and of its index entries, which more than doubles the
-//! write-ahead log of a drain. The price is that `state` alone does not show such a row as running, so an operator's statement has to
+//! An UPDATE of each row would be simpler, but it writes a new version of the row and of its index entries, which is more than half of
+//! what an unordered drain writes to the log. The price is that `state` alone does not show such a row as running, so an operator's statement has to
 //! look at the lane too.
 
 mod keys;

@@ -2,7 +2,8 @@
 //!
 //! On Postgres, delivered rows stay in the index until a vacuum, so a scan from the lane's start gets slower with each message. Starting
 //! after the last claimed row would be fast, but would skip a message whose transaction commits late, and later messages of its key could
-//! overtake it. So the watermark stays behind the oldest open transaction. While one stays open, the scans get slower again.
+//! overtake it. So the watermark stays behind the oldest open transaction. While one stays open, the scans get slower again. Once in each
+//! poll interval, a scan begins at the start all the same.
 
 use crate::store::{DbTime, Snapshot};
 

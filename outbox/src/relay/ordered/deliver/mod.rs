@@ -5,7 +5,8 @@
 //!
 //! A key's next message starts as soon as the previous one has succeeded, before that outcome is recorded. Waiting for the record would
 //! limit a key to one message for each round trip to the database. The price is that a crash can repeat several messages of a key instead
-//! of one. They are repeated in order.
+//! of one. They are repeated in order. A key does wait for the record if its handler has settled the message in its own transaction, or if its
+//! next message belongs to another topic of the group.
 
 mod batches;
 pub(crate) mod gate;

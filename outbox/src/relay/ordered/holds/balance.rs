@@ -5,7 +5,7 @@
 //!
 //! Abandoned lanes ignore the quota because the relay cannot know who else is alive: a killed relay is still counted for a while, and its
 //! share would wait for that long. Surplus lanes respect it, or the relay that polls first would get them all and have to release them
-//! again. Each move stops a lane's keys for up to a poll, so an uneven division for a few seconds is the smaller harm.
+//! again. Each move stops a lane's keys until its calls have ended and a peer polls, so an uneven division for a few seconds is the smaller harm.
 //!
 //! A relay also releases the lanes that it *declines* (see `scheduler/step_back/`), and acquires those only if no other relay does. It
 //! erases its name from them, so that every peer takes them for abandoned, and acquires them at once.

@@ -6,8 +6,8 @@
 //!
 //! The wait stops all keys of the lane for up to a lease, although only a few may have been in flight. But an expired hold does not prove
 //! that the previous holder has stopped: it may only be cut off from the database, and its handlers may run until their leases end. A new
-//! holder that claimed earlier could run a key's next message beside them. A relay that releases a lane has nothing in flight there, so the
-//! wait follows only a crash or a lost connection.
+//! holder that claimed earlier could run a key's next message beside them. A lane that moves for balance has nothing in flight, so the wait
+//! follows only a fault, such as a crash, a pause or a lost connection.
 
 pub(super) mod balance;
 mod renew;

@@ -179,8 +179,8 @@ impl TopicHolds {
                 Lane::Held
             } else if in_flight[lane] > 0 {
                 // A lane is released only once nothing is in flight, and nothing is claimed while it leaves. A call that hangs would
-                // therefore stop the lane's other keys until its timeout. So the lane alternates between the two states with each poll,
-                // which can delay the move. A relay that is known to be broken has no use for more rows, and just waits.
+                // therefore stop the lane's other keys until its timeout. A surplus lane is then replaced by another, but a declined one
+                // cannot be. It alternates between the two states with each poll, which can delay the move, unless the move is urgent.
                 match declined[lane] && may_be_sound && self.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,
                     false => Lane::Leaving,
