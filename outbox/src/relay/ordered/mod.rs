@@ -1,13 +1,16 @@
 //! Ordered topics: one task holds their lanes and claims from them, and each key's messages are delivered one after another.
 //!
-//! A topic's keys are hashed into 16 *lanes*. One relay at a time *holds* a lane, by an entry in `outbox_lanes` that it renews, and that
-//! expires after 10 s. Only the holder claims from the lane. It takes the rows in order and many at once, and keeps each key in order in its
-//! memory. Asking the table before each message whether an earlier one exists would need no holder, but would cost a statement for every
-//! message of a busy key. The price of lanes is that a lane's keys all wait while it changes hands.
+//! A topic's keys are hashed into 16 *lanes*. One relay at a time *holds* a lane, through an entry in `outbox_lanes`. The hold expires 10 s
+//! after its last renewal. Only the holder claims from the lane. A claim returns many rows, sorted by their positions, and the holder then
+//! keeps the order of each key in memory.
+//!
+//! A simpler design would have no holders, and would ask the table before each message whether its key has an earlier one. That costs a
+//! statement for every message of a busy key. The price of lanes is that all keys of a lane wait while it moves to another relay.
 //!
 //! # The states of a lane
 //!
-//! These are the states in one relay (`Lane` in `holds/topic.rs`):
+//! Each relay should hold an equal number of lanes, its *quota*. Lanes beyond that are *surplus*. A relay also *declines* a lane whose
+//! messages a peer may be better able to deliver. These are a lane's states in one relay (`Lane` in `holds/topic.rs`):
 //!
 //! ```text
 //!           acquire           restore          surplus or declined
@@ -19,31 +22,36 @@
 //!
 //! | state | the relay |
 //! |---|---|
-//! | `Free` | does not hold the lane. It acquires one without a holder at its next poll, or a peer's surplus if it is below its quota |
-//! | `Taken` | holds it, but claims nothing. It waits until all leases in the lane have expired, and makes those rows pending again |
+//! | `Free` | does not hold the lane. At each poll, it acquires any lane that was abandoned, and the surplus of peers up to its own quota |
+//! | `Taken` | holds the lane, but claims nothing. It waits until all leases in the lane have expired, and makes those rows pending again |
 //! | `Held` | claims from the lane, and from the queues of its blocked keys |
-//! | `Leaving` | claims nothing more, and finishes the rows in flight. It can return to `Held`, because each poll chooses anew |
-//! | `Released` | leaves the free lane to the others for a few polls, and acquires it if none wants it |
+//! | `Leaving` | claims nothing more, and finishes the rows in flight. If another lane becomes idle first, this one returns to `Held` |
+//! | `Released` | leaves the lane to its peers for a few polls, and acquires it again if none wants it |
 //!
-//! A lane whose hold has expired, for example during a pause of the process, becomes `Free` from any state. Independently of its state, a
-//! lane is *stopped* when one of its rows loses its lease or is released without a call. Its rows that have not started are then released
-//! too, and claims resume once nothing is in flight. Otherwise they could overtake that row.
+//! A lane whose hold has expired, for example during a pause of the process, becomes `Free` from any state.
+//!
+//! In any state, a lane is *stopped* when one of its rows loses its lease, or is given back without a call. The relay then gives back the
+//! lane's other rows that have not started, so that none can overtake that row. Claims resume once nothing is in flight.
 //!
 //! # The states of a key
 //!
-//! | state | its rows are | it ends when |
+//! | state | its rows are | until |
 //! |---|---|---|
 //! | idle | pending in the lane | a claim returns one of them |
 //! | running | in flight: one is in a call, and the others wait in memory | none is left, or one fails |
-//! | blocked until a time | pending in the key's own *queue*, with the failed one first | that time comes; the holder then claims from the queue |
-//! | blocked by a dead letter | in that queue, behind the dead letter | an operator redrives, discards or skips it |
+//! | blocked, waiting | pending in the key's own *queue* | the queue's first row is due for its retry |
+//! | blocked, catching up | claimed from the queue, and run in order | the queue is empty, or a row fails again |
+//! | blocked by a dead letter | in the queue, behind the dead letter | an operator redrives, discards or skips the dead letter |
 //!
 //! A postponement or an outage blocks a key as a failure does, but uses no attempt. An outage also makes the whole topic wait. With
 //! `ordered(pass)`, a dead letter blocks nothing.
 //!
-//! A key counts as blocked until its queue is empty, and a row that is claimed from the lane meanwhile moves into the queue without a call.
-//! The queue is in the table (the column `blocked_key`), so a waiting key has nothing in flight, and survives any change of the holder.
-//! Wherever a row is, it keeps the position that it got when it was published. So does a dead letter that is redriven.
+//! While a key is blocked, each row that is claimed from the lane moves into the key's queue without a call. The queue is in the table (the
+//! column `blocked_key`), so a waiting key has nothing in flight, and survives any change of the holder. At each poll, the holder reads
+//! the blocked keys and their waits from the table again, which is how it learns of an operator's changes.
+//!
+//! A row always keeps the position that it got when it was published. A dead letter that is redriven therefore goes ahead of its key's
+//! remaining messages, and does not wait for their retries. It begins again with its first attempt.
 //!
 //! # An example
 //!
@@ -58,13 +66,20 @@
 //! 5. At the time for the retry, B claims 2 and 3 from the queue, and delivers 2 in its second attempt, and then 3. The queue is now empty,
 //!    so the key's next message is delivered from the lane again.
 //!
-//! If A had been killed during the call of 2 instead, B would have acquired the lane after the hold's 10 s. It would have stayed `Taken`, for
-//! all of its keys, until A's leases expired after at most 30 s. B would then have begun with the first message whose outcome was not
-//! recorded, which can be 1, and each row that A had in flight would have used an attempt. A row that is in flight during two crashes in a
-//! row gets an isolated run, and blocks its key until then. A crash in that run makes it a dead letter, even with attempts left.
+//! # Other ways in which a lane moves
 //!
-//! If 2 had kept failing on A until half of its attempts were used, A would have *offered* it, by releasing the lane to a peer (see
-//! `scheduler/step_back/`). If it uses up its attempts all the same, it is a dead letter, and 3 waits for an operator.
+//! * **A shutdown.** The relay stops claiming, and gives back the rows that have not started. It releases each lane as soon as that lane has
+//!   no running call. A call that outlasts the grace period is dropped and uses an attempt. Its key is blocked until its lease would have
+//!   ended, because the call may still have an effect.
+//! * **A crash.** A peer acquires the lane when the hold has expired. All keys of the lane then wait until the leases have expired too, after
+//!   at most 30 s by default. Each key resumes with its first message whose outcome was not recorded, and each message that was in flight
+//!   has used an attempt.
+//! * **Repeated crashes.** A message that was in flight during two consecutive crashes blocks its key, until the relay can run it with no
+//!   other message in flight. If the process crashes during that *isolated run*, the message is a dead letter, even with attempts left.
+//! * **Repeated failures.** Once a message has used half of its attempts on one relay, that relay declines the lane, in case the fault is its
+//!   own. `scheduler/step_back/` has the rules.
+//! * **An unread version.** A claim stops at a row whose version the relay cannot read, so all later rows of the lane wait. If a peer reads
+//!   that version, the relay declines its lanes of the topic.
 //!
 //! # The parts
 //!
