@@ -2,6 +2,8 @@
 //!
 //! Concurrent claims scan past each other's rows. With sixteen relays, that is about half of the database's work. A claim from a
 //! backlog therefore *gives way* if several other claims are running: it returns no rows, and its relay tries again a little later.
+//!
+//! A relay gives way for at most the length of one lease. It then claims anyway, in case the other relays are stuck. A drain never gives way.
 
 use std::{collections::HashMap, time::Duration};
 

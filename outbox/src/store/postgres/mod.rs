@@ -1,4 +1,11 @@
 //! Postgres 14 and later.
+//!
+//! Four choices shape its statements:
+//!
+//! * Claims update indexed columns. That rules out in-place (HOT) updates, but stays fast while another transaction holds a snapshot.
+//! * Delivered rows are deleted by default, because keeping them lowers throughput as the table grows.
+//! * The relay leaves `synchronous_commit` on, or a database crash could lose the record of an attempt.
+//! * Triggers validate the rows, because Postgres prepares every CHECK constraint again for each statement.
 
 mod catalog;
 mod claim;
