@@ -22,10 +22,10 @@
 //!
 //! | state | the relay |
 //! |---|---|
-//! | `Free` | does not hold the lane. At each poll, it acquires any lane that was abandoned, and the surplus of peers up to its own quota |
+//! | `Free` | does not hold the lane. At each poll, it acquires abandoned lanes that it has not declined, and surplus up to its quota |
 //! | `Taken` | holds the lane, but claims nothing. It waits until all leases in the lane have expired, and makes those rows pending again |
 //! | `Held` | claims from the lane, and from the queues of its blocked keys |
-//! | `Leaving` | claims nothing more, and finishes the rows in flight. If another lane becomes idle first, this one returns to `Held` |
+//! | `Leaving` | stops claiming, and finishes the rows in flight. While a call hangs, the lane can return to `Held` at a later poll |
 //! | `Released` | leaves the lane to its peers for a few polls, and acquires it again if none wants it |
 //!
 //! A lane whose hold has expired, for example during a pause of the process, becomes `Free` from any state.
@@ -43,15 +43,15 @@
 //! | blocked, catching up | claimed from the queue, and run in order | the queue is empty, or a row fails again |
 //! | blocked by a dead letter | in the queue, behind the dead letter | an operator redrives, discards or skips the dead letter |
 //!
-//! A postponement or an outage blocks a key as a failure does, but uses no attempt. An outage also makes the whole topic wait. With
-//! `ordered(pass)`, a dead letter blocks nothing.
+//! A postponement or an outage blocks a key as a failure does, but uses no attempt. An outage usually makes the whole topic wait on this
+//! relay. With `ordered(pass)`, a dead letter blocks nothing.
 //!
 //! While a key is blocked, each row that is claimed from the lane moves into the key's queue without a call. The queue is in the table (the
 //! column `blocked_key`), so a waiting key has nothing in flight, and survives any change of the holder. At each poll, the holder reads
 //! the blocked keys and their waits from the table again, which is how it learns of an operator's changes.
 //!
 //! A row always keeps the position that it got when it was published. A dead letter that is redriven therefore goes ahead of its key's
-//! remaining messages, and does not wait for their retries. It begins again with its first attempt.
+//! unclaimed messages, and does not wait for their retries. It begins again with its first attempt.
 //!
 //! # An example
 //!
@@ -68,18 +68,18 @@
 //!
 //! # Other ways in which a lane moves
 //!
-//! * **A shutdown.** The relay stops claiming, and gives back the rows that have not started. It releases each lane as soon as that lane has
+//! * **A shutdown.** The relay stops claiming, and starts no further calls. It releases each lane as soon as that lane has
 //!   no running call. A call that outlasts the grace period is dropped and uses an attempt. Its key is blocked until its lease would have
 //!   ended, because the call may still have an effect.
 //! * **A crash.** A peer acquires the lane when the hold has expired. All keys of the lane then wait until the leases have expired too, after
 //!   at most 30 s by default. Each key resumes with its first message whose outcome was not recorded, and each message that was in flight
 //!   has used an attempt.
-//! * **Repeated crashes.** A message that was in flight during two consecutive crashes blocks its key, until the relay can run it with no
-//!   other message in flight. If the process crashes during that *isolated run*, the message is a dead letter, even with attempts left.
-//! * **Repeated failures.** Once a message has used half of its attempts on one relay, that relay declines the lane, in case the fault is its
-//!   own. `scheduler/step_back/` has the rules.
+//! * **Repeated crashes.** A message that was in flight during two consecutive crashes or lost leases blocks its key, until it can run with
+//!   no other message in flight. If the process crashes during that *isolated run*, the message is a dead letter, even with attempts left.
+//! * **Repeated failures.** Once a message has used half of its attempts on one relay, that relay declines the lane if it has a sound peer,
+//!   in case the fault is its own. `scheduler/step_back/` has the rules.
 //! * **An unread version.** A claim stops at a row whose version the relay cannot read, so all later rows of the lane wait. If a peer reads
-//!   that version, the relay declines its lanes of the topic.
+//!   that version, the relay declines the lane. If that peer reads all of its versions too, it declines all lanes of the topic.
 //!
 //! # The parts
 //!
