@@ -25,8 +25,11 @@
 //! | `Free` | does not hold the lane. At each poll, it acquires abandoned lanes that it has not declined, and surplus up to its quota |
 //! | `Taken` | holds the lane, but claims nothing. It waits until all leases in the lane have expired, and makes those rows pending again |
 //! | `Held` | claims from the lane, and from the queues of its blocked keys |
-//! | `Leaving` | stops claiming, and finishes the rows in flight. While a call hangs, the lane can return to `Held` at a later poll |
+//! | `Leaving` | stops claiming, and finishes the rows in flight |
 //! | `Released` | leaves the lane to its peers for a few polls, and acquires it again if none wants it |
+//!
+//! At each poll, a relay chooses its surplus anew, and keeps the lanes with the most rows in flight. So a lane in which a call hangs stays,
+//! or returns to `Held`. The handler's timeout ends that call after five minutes by default, as an ordinary failure.
 //!
 //! A lane whose hold has expired, for example during a pause of the process, becomes `Free` from any state.
 //!
@@ -50,8 +53,8 @@
 //! column `blocked_key`), so a waiting key has nothing in flight, and survives any change of the holder. At each poll, the holder reads
 //! the blocked keys and their waits from the table again, which is how it learns of an operator's changes.
 //!
-//! A row always keeps the position that it got when it was published. A dead letter that is redriven therefore goes ahead of its key's
-//! unclaimed messages, and does not wait for their retries. It begins again with its first attempt.
+//! A row always keeps the position that it got when it was published. A redriven dead letter therefore runs before its key's later
+//! messages that are still pending, even if one of them is waiting for a retry. It begins again with its first attempt.
 //!
 //! # An example
 //!
@@ -79,7 +82,8 @@
 //! * **Repeated failures.** Once a message has used half of its attempts on one relay, that relay declines the lane if it has a sound peer,
 //!   in case the fault is its own. `scheduler/step_back/` has the rules.
 //! * **An unread version.** A claim stops at a row whose version the relay cannot read, so all later rows of the lane wait. If a peer reads
-//!   that version, the relay declines the lane. If that peer reads all of its versions too, it declines all lanes of the topic.
+//!   that version, this relay declines the lane. If the peer also reads every version that this relay reads, this relay declines all lanes
+//!   of the topic.
 //!
 //! # The parts
 //!
