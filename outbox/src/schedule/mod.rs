@@ -206,7 +206,7 @@ pub(crate) struct Scheduled {
     pub(crate) id: ScheduleId,
     /// Whether this relay has checked if it restores the entry after another pattern had replaced it.
     pub(crate) has_started: AtomicBool,
-    times: Times,
+    pub(crate) times: Times,
     /// An upcoming tick, used to check the message at startup.
     sample: Tick,
     recurring: Recurring,

@@ -5,6 +5,8 @@ use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 
 use super::{Tick, cron};
 use crate::store::DbTime;
+#[cfg(feature = "testing")]
+use crate::store::Progress;
 
 /// The limit up to which missed ticks are counted.
 const COUNTED: usize = 10_000;
@@ -92,6 +94,39 @@ impl Times {
             missed,
             until,
         })
+    }
+
+    /// Returns the value that a schedule's `last_tick` must have after the test kit has moved its row from `before` to `after`.
+    ///
+    /// Publishing resets `last_tick` to the real time, so moving it again would cross the same tick again. Nothing resets `enabled_at`,
+    /// which therefore crosses one tick in each period, whatever the steps. As many ticks become due as it has crossed.
+    ///
+    /// Returns `None` if `last_tick` has to stay as it was moved, because the ticks cannot be counted.
+    #[cfg(feature = "testing")]
+    pub(crate) fn advanced(
+        &self,
+        before: &Progress,
+        after: &Progress,
+        now: DbTime,
+    ) -> Option<DbTime> {
+        let was_enabled = before.enabled_at?;
+        // The kit moves no time to before 1970.
+        let enabled = after.enabled_at.filter(|at| at.micros() > 0)?;
+        let ticks = self.ticks(enabled).map(|tick| time_of(&tick));
+        let ticks: Vec<_> = ticks.take_while(|at| *at <= now).take(COUNTED).collect();
+        if ticks.len() == COUNTED {
+            return None;
+        }
+        // The other ticks have been crossed just now, or were due already.
+        let is_published = |at: &&DbTime| was_enabled < **at && **at <= before.last_tick;
+        let (published, due) = ticks.split_at(ticks.iter().filter(is_published).count());
+        // The least possible correction, because `replaced.rs` compares the rows of different patterns.
+        let last = published
+            .last()
+            .map_or(after.last_tick, |at| after.last_tick.max(*at));
+        Some(due.first().map_or(last, |at| {
+            last.min(at.minus(std::time::Duration::from_secs(1)))
+        }))
     }
 
     fn ticks(&self, after: DbTime) -> impl Iterator<Item = ZonedDateTime> {

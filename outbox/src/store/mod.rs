@@ -72,6 +72,8 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use tokio::sync::broadcast;
 
+#[cfg(all(feature = "schedule", feature = "testing"))]
+pub(crate) use self::admin::schedules::Progress;
 #[cfg(feature = "schedule")]
 pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
 #[cfg(feature = "testing")]

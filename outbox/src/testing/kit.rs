@@ -143,7 +143,8 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// Delivers messages until none is left to deliver, and returns the total counts.
     ///
     /// This covers the messages that are due and those that handlers publish along the way. Failed messages are retried
-    /// immediately, without their backoff, until they are handled or dead-lettered.
+    /// immediately, without their backoff, until they are handled or dead-lettered. A handler's `rate` still applies, in real
+    /// time.
     ///
     /// Delayed and postponed messages wait until you move the clock with [`advance`](Self::advance). Messages of paused topics,
     /// and of topics that the relay [does not serve](Self::deny_unrouted), are not delivered either.
@@ -391,6 +392,9 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// that is still open are not changed. If a relay is running, it finds that its leases have expired, and it picks up newly
     /// due messages at its next poll.
     ///
+    /// A whole period of one of the relay's schedules makes one tick due, in one step or in several. The tick has the date of the
+    /// latest real one. See [Test a schedule](crate::docs::testing#test-a-schedule).
+    ///
     /// ```no_run
     /// use std::time::Duration;
     ///
@@ -411,8 +415,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 "can't advance the clock by {by:?}: the maximum is 100 years"
             )));
         }
-        let advanced = self.relay.store().admin().advance(by).await;
-        advanced.context("advancing the clock")
+        self.relay.advance(by).await
     }
 
     /// Builds the relay for one run, on a `Rigged` store.

@@ -1,5 +1,6 @@
 //! Support for the test kit, which delivers through a copy of a relay on a different store.
 
+mod advance;
 pub(super) mod deliver_one;
 
 use std::{
@@ -118,6 +119,11 @@ impl<S: Send + Sync + 'static> Relay<S> {
             })
         }
         find(&self.setup)
+    }
+
+    /// Moves the outbox's times into the past.
+    pub(crate) fn advance(&self, by: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(advance::advance(&self.setup, by))
     }
 
     /// Whether the relay delivers this topic in order.

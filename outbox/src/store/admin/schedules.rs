@@ -38,8 +38,11 @@ pub(crate) struct LastTicks {
 impl LastTicks {
     /// The time up to which this schedule's ticks have been processed.
     pub(crate) fn of(&self, schedule: &ScheduleId) -> Option<DbTime> {
-        let own = self.all.iter().find(|stored| stored.id == *schedule);
-        own.map(|own| own.last_tick)
+        self.row(schedule).map(|own| own.last_tick)
+    }
+
+    pub(crate) fn row(&self, schedule: &ScheduleId) -> Option<&Progress> {
+        self.all.iter().find(|stored| stored.id == *schedule)
     }
 }
 

@@ -27,6 +27,7 @@ on_every_database! {
         after_an_outage_the_latest_tick_is_published,
         after_an_outage_each_tick_is_published_if_asked_for,
         a_running_relay_publishes_missed_ticks,
+        in_the_kit_a_whole_period_gives_one_tick,
     ],
     direct: [the_error_names_the_privileges_that_a_schedule_needs, a_last_tick_in_the_future_is_reported],
     sqlite: [
@@ -37,6 +38,7 @@ on_every_database! {
         a_second_schedule_adds_to_the_first,
         a_relay_logs_scheduled_topics_that_have_no_handler,
         missed_ticks_are_counted,
+        the_kit_keeps_due_ticks_across_steps_without_a_drain,
     ]
 }
 
@@ -263,6 +265,61 @@ async fn a_running_relay_publishes_missed_ticks(db: Db) {
     all_delivered(&db).await;
     let counts = within(LONG, running.shutdown()).await.expect("stops");
     assert_eq!(counts.delivered, 1);
+}
+
+/// A daily pattern whose latest tick was this many minutes ago.
+fn daily(minutes_ago: u64) -> String {
+    let minutes = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_secs() / 60 - minutes_ago;
+    format!("{} {} * * *", minutes % 60, minutes / 60 % 24)
+}
+
+async fn in_the_kit_a_whole_period_gives_one_tick(db: Db) {
+    // Three days, each in steps of these hours.
+    let days: [&[u64]; 3] = [&[24], &[4; 6], &[1, 21, 2]];
+    let mut wrong = Vec::new();
+    for minutes_ago in [10, 5 * 60, 23 * 60] {
+        for (first_day, settles_first) in [(0, false), (1, false), (1, true)] {
+            db.execute("DELETE FROM outbox_schedules").await;
+            let schedule = Schedule::default().topic("lab.yearly", &daily(minutes_ago), "UTC");
+            let recorder = Recorder::succeeding();
+            let kit = Kit::new(relay!(db, ROUTER, recorder; schedule(schedule.expect("is valid"))));
+            if settles_first {
+                assert_eq!(kit.settle().await.expect("settles").delivered, 0);
+            }
+            let mut ticks = Vec::new();
+            for steps in days.iter().cycle().skip(first_day).take(3) {
+                let mut delivered = 0;
+                for hours in *steps {
+                    kit.advance(secs(hours * 3_600))
+                        .await
+                        .expect("the clock moves");
+                    delivered += kit.drain().await.expect("drains").delivered;
+                }
+                ticks.push(delivered);
+            }
+            if ticks != [1, 1, 1] {
+                wrong.push((minutes_ago, first_day, settles_first, ticks));
+            }
+            for call in recorder.calls() {
+                let tick: Tick = call.name.parse().expect("a tick");
+                let age = tick.time().elapsed().expect("is in the past");
+                assert!(age < secs(24 * 3_600), "{tick} is not the latest tick");
+            }
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+async fn the_kit_keeps_due_ticks_across_steps_without_a_drain(db: Db) {
+    let schedule = Schedule::default().topic_catching_up("lab.yearly", &daily(10), "UTC");
+    let kit =
+        Kit::new(relay!(db, ROUTER, Recorder::succeeding(); schedule(schedule.expect("is valid"))));
+    for days in [3, 2] {
+        for _ in 0..days * 6 {
+            kit.advance(secs(4 * 3_600)).await.expect("the clock moves");
+        }
+        assert_eq!(kit.settle().await.expect("settles").delivered, days);
+    }
 }
 
 async fn a_tick_whose_message_cannot_be_built_blocks_no_other_message(db: Db) {
