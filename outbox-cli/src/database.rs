@@ -243,7 +243,8 @@ impl Pool {
             "sqlite" => {
                 let options = SqliteConnectOptions::from_str(url)
                     .map_err(|_| Failure::Usage(format!("{UNREADABLE}; {FORMS}")))?;
-                let mut options = options.busy_timeout(PATIENCE);
+                let mut options =
+                    outbox::__private::with_temporary_storage(options).busy_timeout(PATIENCE);
                 if !may_be_new {
                     options = options.create_if_missing(false);
                 }

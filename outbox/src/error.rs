@@ -505,6 +505,9 @@ impl fmt::Display for Error {
             Kind::Database { source, .. } if crate::store::mixes_collations(source) => {
                 "if the outbox's tables were converted to another character set, `outbox doctor` prints the repair"
             }
+            _ if crate::store::may_lack_temporary_folder(self) => {
+                "if the process has no writable temporary folder, run `PRAGMA temp_store = MEMORY` on each connection"
+            }
             _ => return kind.fmt(f),
         };
         write!(f, "{kind}; {hint}")

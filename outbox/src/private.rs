@@ -1,4 +1,4 @@
-//! The items that macro expansions use. Not part of the public API.
+//! The items that macro expansions and the command use. Not part of the public API.
 
 pub use core::{
     iter::IntoIterator,
@@ -17,6 +17,8 @@ pub use serde;
 // The path of a derive is the only text of ours in rustc's error about a second impl.
 pub use serde as if_this_conflicts_move_your_derive_below_the_attribute;
 
+#[cfg(feature = "sqlite")]
+pub use crate::store::with_temporary_storage;
 pub use crate::{
     __probe as probe, __reads as reads, __reads_topic as reads_topic,
     decode::Undecodable,

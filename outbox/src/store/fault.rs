@@ -427,3 +427,26 @@ fn in_a_function(error: &dyn sqlx::error::DatabaseError) -> bool {
 pub(crate) fn is_read_only(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Sqlite(8)))
 }
+
+/// Whether SQLite may have found no folder for a temporary file. diesel keeps no codes, so with diesel any I/O error counts.
+pub(crate) fn may_lack_temporary_folder(error: &Error) -> bool {
+    const IOERR_GETTEMPPATH: &str = "6410";
+    match error.kind() {
+        Kind::Database {
+            source: source @ Driver::Database(refusal),
+            ..
+        } => {
+            matches!(Code::of(source), Some(Code::Sqlite(_)))
+                && refusal.code().as_deref() == Some(IOERR_GETTEMPPATH)
+        }
+        Kind::Driver {
+            dialect: Dialect::Sqlite,
+            source,
+            ..
+        } => match source.code() {
+            Some(code) => code == IOERR_GETTEMPPATH,
+            None => source.to_string().contains("disk I/O error"),
+        },
+        _ => false,
+    }
+}

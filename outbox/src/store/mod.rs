@@ -83,6 +83,8 @@ pub use self::admin::unrouted::Unrouted;
 pub(crate) use self::by_text::{roll_back_request, start_request};
 #[cfg(feature = "sqlx-0_8")]
 pub use self::driver::Sqlx08Connection;
+#[cfg(feature = "sqlite")]
+pub use self::sqlite::with_temporary_storage;
 pub(crate) use self::{
     admin::{
         Access, Admin, Executor,
@@ -129,7 +131,7 @@ pub(crate) use self::{
     fault::{
         Fault, Foreseen, fault, is_bad_value, is_connection, is_down, is_missing_table,
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
-        is_unknown_savepoint, mixes_collations,
+        is_unknown_savepoint, may_lack_temporary_folder, mixes_collations,
     },
     group_claim::{GroupClaim, GroupMember, GroupRows},
     lanes::{

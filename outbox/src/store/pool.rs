@@ -275,9 +275,10 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
             Database::Mysql(Connector::new(options(keeps_connections), address, None))
         }),
         #[cfg(feature = "sqlite")]
-        "sqlite" => options(keeps_connections)
-            .connect_lazy(url)
-            .map(Database::Sqlite),
+        "sqlite" => url.parse().map(|file| {
+            let file = super::sqlite::with_temporary_storage(file);
+            Database::Sqlite(options(keeps_connections).connect_lazy_with(file))
+        }),
         #[cfg(not(feature = "postgres"))]
         "postgres" | "postgresql" => return off(scheme, "postgres"),
         #[cfg(not(feature = "mysql"))]

@@ -1,7 +1,8 @@
 //! The file that a relay's connection has open.
 
 use std::{
-    fs::File,
+    env,
+    fs::{self, File},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -23,6 +24,21 @@ pub(super) fn with_private_cache(options: SqliteConnectOptions) -> SqliteConnect
         None => options,
     }
     .shared_cache(false)
+}
+
+/// Keeps SQLite's temporary files in memory if the process cannot write to its temporary folder, as in a hardened container.
+///
+/// A statement that changes many rows journals their old pages in such a file, and fails without one. Memory is only the fallback,
+/// because a redrive of large messages would take as much of it as one chunk of them.
+#[must_use]
+pub fn with_temporary_storage(options: SqliteConnectOptions) -> SqliteConnectOptions {
+    let folder = env::var_os("SQLITE_TMPDIR").map_or_else(env::temp_dir, PathBuf::from);
+    let probe = folder.join(format!("outbox-{}", uuid::Uuid::new_v4()));
+    let created = File::create_new(&probe).map(drop);
+    match created.and_then(|()| fs::remove_file(&probe)) {
+        Ok(()) => options,
+        Err(_) => options.pragma("temp_store", "MEMORY"),
+    }
 }
 
 /// Refuses a database in memory. It asks SQLite, because a URL, a file name, an option and a VFS can each select one.

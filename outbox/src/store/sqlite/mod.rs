@@ -30,6 +30,7 @@ use sqlx::{
 };
 use tokio::sync::broadcast;
 
+pub use self::file::with_temporary_storage;
 #[cfg(feature = "testing")]
 pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
