@@ -4,7 +4,7 @@ use std::{
     env,
     fs::{self, File},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, Once, PoisonError},
 };
 
 use sqlx::{Executor as _, Row as _, SqliteConnection, sqlite::SqliteConnectOptions};
@@ -132,8 +132,10 @@ fn log_of(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// Warns once for each file that has a rollback journal. The journal mode belongs to the application, so the relay does not change it.
-pub(super) async fn warn_without_wal(connection: &mut SqliteConnection, path: &Path) {
+/// Warns once for each file that has a rollback journal, and once for the process if WAL is at risk in its SQLite. The journal mode
+/// belongs to the application, so the relay does not change it.
+pub(super) async fn warn_about_journal(connection: &mut SqliteConnection, path: &Path) {
+    static WARNED_OF_VERSION: Once = Once::new();
     static CHECKED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
     {
         let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -142,15 +144,52 @@ pub(super) async fn warn_without_wal(connection: &mut SqliteConnection, path: &P
         }
         checked.push(path.to_owned());
     }
-    let mode = connection.fetch_one("PRAGMA journal_mode").await;
-    if mode
-        .and_then(|row| row.try_get::<String, _>(0))
-        .is_ok_and(|mode| mode != "wal")
-    {
+    let sql = "SELECT journal_mode, sqlite_version() FROM pragma_journal_mode";
+    let found = sqlx::query_as::<_, (String, String)>(sql);
+    let Ok((mode, version)) = found.fetch_one(connection).await else {
+        return;
+    };
+    let risk = has_wal_reset_bug(&version).then(|| {
+        format!(
+            "SQLite {version} has the WAL-reset bug, a rare race between two writers that can corrupt a file in WAL mode; link SQLite \
+             3.51.3 or later: run `cargo update libsqlite3-sys` to get 0.37 or later, which sqlx 0.8 and SeaORM 1 do not allow, or build \
+             with `LIBSQLITE3_SYS_USE_PKG_CONFIG=1` on a system that has such a SQLite"
+        )
+    });
+    if mode != "wal" {
         tracing::warn!(
             file = %path.display(),
             "the SQLite file has a rollback journal, so during one long read, the relay's next write stalls all other reads; \
-             run `PRAGMA journal_mode = WAL` on the file once"
+             run `PRAGMA journal_mode = WAL` on the file once{}",
+            risk.map(|risk| format!("; note that {risk}")).unwrap_or_default()
         );
+    } else if let Some(risk) = risk {
+        WARNED_OF_VERSION.call_once(|| tracing::warn!("{risk}"));
+    }
+}
+
+/// The fixed versions are those of <https://sqlite.org/wal.html#walresetbug>: 3.51.3, and two backports.
+fn has_wal_reset_bug(version: &str) -> bool {
+    let numbers = version.split('.').map_while(|number| number.parse().ok());
+    match numbers.collect::<Vec<u32>>()[..] {
+        [3, 44, patch, ..] => patch < 6,
+        [3, 50, patch, ..] => patch < 7,
+        [3, minor, patch, ..] => (minor, patch) < (51, 3),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_wal_reset_bug;
+
+    #[test]
+    fn the_wal_reset_bug_ends_with_its_fix_and_its_backports() {
+        for version in ["3.40.1", "3.44.5", "3.45.0", "3.46.0", "3.50.6", "3.51.2"] {
+            assert!(has_wal_reset_bug(version), "{version}");
+        }
+        for version in ["3.44.6", "3.50.7", "3.51.3", "3.53.0", "3.100.0", "4.0.0"] {
+            assert!(!has_wal_reset_bug(version), "{version}");
+        }
     }
 }

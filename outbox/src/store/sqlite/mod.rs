@@ -217,7 +217,7 @@ impl Store for Sqlite {
         self.last_opened
             .record(&mut connection, &path, opened_file)
             .await;
-        file::warn_without_wal(&mut connection, &path).await;
+        file::warn_about_journal(&mut connection, &path).await;
         Ok(Box::new(Connected {
             path,
             opened_file,

@@ -156,6 +156,8 @@ async fn a_relay_warns_once_about_a_rollback_journal_and_keeps_it(_: Db) {
         .await;
         let warned = log.iter().filter(|line| line.contains("rollback journal"));
         assert_eq!(warned.count(), warnings, "{log:?}");
+        // The bundled SQLite has the fix. `tests/adoption/sqlite` runs one that has not.
+        assert!(!log.concat().contains("WAL-reset"), "{log:?}");
     }
 }
 
