@@ -43,13 +43,13 @@ pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 /// The derive that `#[outbox::message]` adds. Unlike the attribute, it sees the fields after `#[cfg]` and `#[cfg_attr]` are
-/// applied. It declares `garde` as a helper attribute, so that a rule without garde's derive produces only our error.
+/// applied. It declares `garde` and `validate` as helper attributes, so that a rule without its derive gets only our advice.
 ///
 /// rustc suggests this derive by its name if it finds a stray `#[outbox(..)]`, so the name says what to write.
 #[doc(hidden)]
 #[proc_macro_derive(
     write_the_attribute_outbox_message_instead,
-    attributes(outbox, garde, schemars)
+    attributes(outbox, garde, schemars, validate)
 )]
 pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()

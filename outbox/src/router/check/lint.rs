@@ -58,8 +58,8 @@ lints! {
         add `role = publisher` to a message that this program never reads",
     UNKNOWN_TAG = 9: "the message can't read what it writes, because its own tag is an unknown field; remove `tag` or \
         `deny_unknown_fields`, or add `role = publisher` to a message that this program never reads",
-    VALIDATOR = 10: "these rules of the crate `validator` don't run; add the argument `validator` to `#[outbox::message(..)]` to run them \
-        at each publish and delivery, or `validator = false` if you run them yourself",
+    VALIDATOR = 10: "these rules of the crate `validator` don't run; to run them at each publish and delivery, the message needs both \
+        `#[derive(validator::Validate)]` and the argument `validator` in `#[outbox::message(..)]`; if you run them yourself, write `validator = false`",
     NO_HANDLER = 11: "this router has no handler for this message; list one before the `;`, or remove the message from this list",
 }
 
