@@ -188,14 +188,15 @@ impl ConstString {
         )
     }
 
-    /// Appends the syntax that sets the subscriber name of a handler or a forward.
+    /// Appends the syntax that sets the subscriber name of a handler or a forward. The placeholder is not a valid name, so that it does not
+    /// compile if it is pasted.
     const fn and_naming(self, handler: HandlerInfo) -> Self {
         match handler.is_forward() {
             true => self
                 .and("`")
                 .and(handler.name)
-                .and("(subscriber = \"...\")`"),
-            false => self.and("`#[outbox::handler(subscriber = \"...\")]`"),
+                .and("(subscriber = \"NAME\")`"),
+            false => self.and("`#[outbox::handler(subscriber = \"NAME\")]`"),
         }
     }
 
