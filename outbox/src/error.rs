@@ -19,7 +19,7 @@ pub struct Error(Box<Kind>);
 pub(crate) enum Kind {
     #[error(
         "no open transaction on this connection: a message published here would commit on its own; \
-         begin a transaction and publish on it (`let mut tx = pool.begin().await?;`); if you did, an earlier statement has ended it"
+         begin a transaction with your driver's own call, and publish in it; if you did, an earlier statement has ended it"
     )]
     NotInTransaction,
     #[error("message for topic `{topic}` is invalid: {invalid}")]

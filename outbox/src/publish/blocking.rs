@@ -20,8 +20,8 @@ type Run<'t> = dyn FnMut(&str, Option<&str>) -> Result<Vec<String>, DriverError>
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an open transaction of a blocking driver",
     label = "not an open transaction",
-    note = "`outbox` supports diesel 2 and rusqlite 0.43, each with its own feature: \
-            `outbox = {{ version = \"..\", features = [\"diesel-2\"] }}` or `\"rusqlite-0_43\"`",
+    note = "each connection type needs its feature of `outbox`: `diesel-2` for diesel's `PgConnection` and `MysqlConnection`, \
+            `diesel-2-sqlite` for `SqliteConnection`, `diesel-2-mariadb` for `MariadbConnection`, and `rusqlite-0_43` for rusqlite 0.43",
     note = "with an async driver, call `publish(&mut tx).await?`"
 )]
 pub trait EnlistBlocking<Via = Sqlx> {

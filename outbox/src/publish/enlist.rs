@@ -24,7 +24,9 @@ pub struct Sqlx(());
     note = "begin a transaction and publish on it: `let mut tx = pool.begin().await?;`",
     note = "run your own statements in it too (`.execute(&mut *tx)`), then call `tx.commit().await?`; nothing is stored \
             without the commit",
-    note = "for a transaction of another driver (SeaORM, diesel, tokio-postgres, sqlx 0.8, rusqlite), enable the \
+    note = "with diesel or rusqlite, call `publish_sync`, and wrap any other call: \
+            `outbox::publish::blocking(conn, |tx| delivery.settle_in(tx))?`",
+    note = "for a transaction of another async driver (SeaORM, diesel-async, tokio-postgres, sqlx 0.8), enable the \
             matching feature of `outbox`, such as `sea-orm-2`",
     note = "if this is a guard or a box around a transaction, dereference it: `&mut *guard`",
     note = "in a repository, take `&mut PgConnection` instead of `impl PgExecutor`, which could also be a pool",
@@ -69,8 +71,7 @@ pub struct Enlisted<'t>(pub(crate) On<'t>);
 #[diagnostic::on_unimplemented(
     message = "the `outbox` feature for the database `{Self}` is not enabled",
     label = "a transaction of `{Self}`",
-    note = "outbox supports `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each with its own feature: \
-            `outbox = {{ version = \"..\", features = [\"postgres\"] }}`, `\"sqlite\"` or `\"mysql\"`"
+    note = "add `postgres`, `sqlite` or `mysql` to the `features` of `outbox` in your Cargo.toml"
 )]
 pub trait EnlistedDatabase: sqlx::Database {
     /// Wraps the connection. The caller has checked that a transaction is open on it.

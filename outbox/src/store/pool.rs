@@ -51,8 +51,7 @@ pub(super) enum Database {
 #[diagnostic::on_unimplemented(
     message = "the `outbox` feature for the database `{Self}` is not enabled",
     label = "a pool of `{Self}`",
-    note = "outbox supports `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each with its own feature: \
-            `outbox = {{ version = \"..\", features = [\"postgres\"] }}`, `\"sqlite\"` or `\"mysql\"`"
+    note = "add `postgres`, `sqlite` or `mysql` to the `features` of `outbox` in your Cargo.toml"
 )]
 pub trait PooledDatabase: sqlx::Database {
     /// Wraps the pool.

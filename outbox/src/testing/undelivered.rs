@@ -63,7 +63,8 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
 /// of other transactions. It includes messages that are due, delayed, in backoff or in flight. It excludes dead letters and
 /// retained delivered rows. The function changes and locks nothing.
 ///
-/// `tx` can be any transaction that you can publish in. If the transaction needs an adapter, pass `&mut tx.enlist()?`.
+/// `tx` can be any transaction that you can publish in. If it needs an adapter, as with diesel-async, pass `&mut tx.enlist()?`. With
+/// diesel or rusqlite, write `blocking(conn, |tx| undelivered::<M>(tx))?`.
 ///
 /// ```no_run
 /// # #[outbox::message(topic = "orders.placed")]
