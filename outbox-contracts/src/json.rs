@@ -31,7 +31,8 @@ pub fn merge_conflict(text: &str) -> Option<String> {
     let line = 1 + text.lines().position(|line| line.starts_with("<<<<<<<"))?;
     Some(format!(
         "{MERGE_CONFLICT} at line {line}; take this file as the deployed branch has it, for example with `git checkout main -- FILE`, and \
-         if a test writes it, then run `OUTBOX_SCHEMA=accept cargo test`"
+         if a test writes it, then run `{}`",
+        crate::ACCEPT_COMMAND
     ))
 }
 

@@ -155,10 +155,11 @@ impl Message {
 
     /// Refuses a message whose row or verdict could differ from Rust's.
     pub(crate) fn publisher(&self) -> Result<Publisher<'_>, Vec<String>> {
-        let terms = self.schema.terms.as_ref().ok_or_else(|| vec![
-            "its file has no `x-outbox-contract`, so its key and order are unknown; run `OUTBOX_SCHEMA=accept cargo test` in the \
-             crate that declares it, or add `\"x-outbox-contract\": {}` to a hand-written file".to_owned()
-        ])?;
+        let terms = self.schema.terms.as_ref().ok_or_else(|| vec![format!(
+            "its file has no `x-outbox-contract`, so its key and order are unknown; run `{}` in the \
+             crate that declares it, or add `\"x-outbox-contract\": {{}}` to a hand-written file",
+            outbox_contracts::ACCEPT_COMMAND
+        )])?;
         let mut errors = Vec::new();
         for (applies, reason) in [
             (

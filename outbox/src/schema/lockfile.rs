@@ -71,7 +71,8 @@ fn check_type<M: Message>(crate_folder: &str, of_enum: Option<Enum<'_>>) {
 /// Whether the user has asked the tests to write their files.
 #[track_caller]
 pub(super) fn is_accepting() -> bool {
-    match std::env::var(ACCEPT).as_deref() {
+    // In cmd.exe, `set OUTBOX_SCHEMA=accept && cargo test` makes the space part of the value.
+    match std::env::var(ACCEPT).as_deref().map(str::trim_end) {
         Ok("accept") => true,
         Err(_) | Ok("") => false,
         Ok(other) => panic!("{ACCEPT} is `{other}`; the only value it takes is `accept`"),
@@ -95,7 +96,7 @@ struct Lockfile {
     accept: bool,
 }
 
-pub(super) const COMMAND: &str = "OUTBOX_SCHEMA=accept cargo test";
+pub(super) const COMMAND: &str = outbox_contracts::ACCEPT_COMMAND;
 
 pub(super) const UNSTABLE: &str = "is different each time that it is generated, so no file can match it; look for a random value or the \
     current time in a `#[schemars(..)]` attribute or in a `JsonSchema` impl";

@@ -148,7 +148,8 @@ fn a_schema_file_is_created_checked_updated_and_versioned() {
     insta::assert_snapshot!("missing", project.test(FIRST, "").says());
     assert!(!project.has("schemas"), "nothing is written unasked");
     insta::assert_snapshot!("misspelt", project.test(FIRST, "yes").says());
-    project.test(FIRST, "accept").passes();
+    // cmd.exe keeps the space in front of `&&`.
+    project.test(FIRST, "accept ").passes();
     let read = |name: &str| fs::read_to_string(project.path(name)).expect("it was written");
     insta::assert_snapshot!("file", read(schema));
     insta::assert_snapshot!("sample", read(sample));
