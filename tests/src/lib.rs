@@ -4,6 +4,11 @@
 //! [`on_every_database!`]; it then runs as `…::postgres::name`, `…::pooler::name`,
 //! `…::mariadb::name` and `…::sqlite::name`.
 
+#[cfg(not(unix))]
+compile_error!(
+    "the tests need Linux, macOS or WSL; to build only the library or the command, pass `-p outbox` or `-p outbox-cli`"
+);
+
 pub mod accounts;
 pub mod broker;
 pub mod builds;
