@@ -287,8 +287,8 @@ pub(crate) struct Settled {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  outbox pause orders.placed --reason 'a bad release'
-  outbox pause --all --reason 'release 42'")]
+  outbox pause orders.placed --reason \"a bad release\"
+  outbox pause --all --reason \"release 42\"")]
 pub(crate) struct Pause {
     #[command(flatten)]
     pub(crate) what: Topics,

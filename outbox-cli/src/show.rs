@@ -144,6 +144,28 @@ pub(crate) fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
 
 /// Quotes a word for the shell if needed. Valid topics never need it, but plain SQL can insert any topic.
 pub(crate) fn word(word: &str) -> String {
+    match cfg!(windows) {
+        true => windows_word(word),
+        false => unix_word(word),
+    }
+}
+
+/// Double quotes are the only kind that cmd.exe and PowerShell share. They have no escape in common, so a word that one of them would
+/// expand, or end early, gets a placeholder.
+fn windows_word(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:/\\".contains(c);
+    let is_special = |c: char| steers(c) || "\"%$`\u{201c}\u{201d}\u{201e}".contains(c);
+    if !word.is_empty() && !word.starts_with(['@', '-']) && word.chars().all(plain) {
+        word.to_owned()
+    } else if word.contains(is_special) || word.ends_with('\\') {
+        "VALUE".to_owned()
+    } else {
+        format!("\"{word}\"")
+    }
+}
+
+/// Can show any word, so it also serves for names that are only read.
+pub(crate) fn unix_word(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();
@@ -267,11 +289,42 @@ mod tests {
 
     #[test]
     fn words_are_quoted_for_the_shell() {
-        assert_eq!(word("orders.placed"), "orders.placed");
-        assert_eq!(word("x; rm -r ~"), "'x; rm -r ~'");
-        assert_eq!(word("a'b"), "'a'\\''b'");
-        assert_eq!(word("a'b\u{1b}"), "$'a\\047b\\033'");
-        assert_eq!(word(""), "''");
+        assert_eq!(unix_word("orders.placed"), "orders.placed");
+        assert_eq!(unix_word("x; rm -r ~"), "'x; rm -r ~'");
+        assert_eq!(unix_word("a'b"), "'a'\\''b'");
+        assert_eq!(unix_word("a'b\u{1b}"), "$'a\\047b\\033'");
+        assert_eq!(unix_word(""), "''");
+    }
+
+    #[test]
+    fn words_on_windows_mean_the_same_in_cmd_and_powershell() {
+        for plain in [
+            "orders.placed@crm",
+            "sqlite:shop.db",
+            r"sqlite://C:\data/shop.db",
+        ] {
+            assert_eq!(windows_word(plain), plain);
+        }
+        for quoted in [
+            "Zoë's shop",
+            "a&b|c;d,e",
+            "sqlite:a.db?mode=rwc",
+            "@all",
+            "",
+        ] {
+            assert_eq!(windows_word(quoted), format!("\"{quoted}\""));
+        }
+        for special in [
+            "a\"&b",
+            "%PATH%",
+            "$(b)",
+            "a`n",
+            "a\u{201d};b",
+            "a b\\",
+            "a\nb",
+        ] {
+            assert_eq!(windows_word(special), "VALUE");
+        }
     }
 
     #[test]

@@ -178,8 +178,8 @@ pub(crate) struct Redrive {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  outbox dead discard 01890a5d-ac96-774b-bcce-b302099a8057 --reason 'paid by hand'
-  outbox dead discard --topic orders.placed --older-than 30d --reason 'out of date'")]
+  outbox dead discard 01890a5d-ac96-774b-bcce-b302099a8057 --reason \"paid by hand\"
+  outbox dead discard --topic orders.placed --older-than 30d --reason \"out of date\"")]
 pub(crate) struct Discard {
     /// Message ids
     #[arg(value_name = "ID", value_parser = id::of_dead, conflicts_with_all = ["all", "topic", "key", "error", "with_reason", "older_than", "younger_than", "limit", "per_second"])]
@@ -203,7 +203,7 @@ pub(crate) struct Discard {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  outbox dead add 01890a5d-ac96-774b-bcce-b302099a8057 --reason 'the customer no longer exists'")]
+  outbox dead add 01890a5d-ac96-774b-bcce-b302099a8057 --reason \"the customer no longer exists\"")]
 pub(crate) struct Add {
     /// Message id
     #[arg(value_name = "ID", value_parser = id::of_dead)]

@@ -75,7 +75,7 @@ pub(crate) struct By {
 Examples:
   outbox journal --topic orders.placed
   outbox journal --message 01890a5d-ac96-774b-bcce-b302099a8057
-  outbox --as ann --because 'ticket 7' dead redrive --topic orders.placed")]
+  outbox --as ann --because \"ticket 7\" dead redrive --topic orders.placed")]
 pub(crate) struct Journal {
     /// Only entries for this topic
     #[arg(long)]
@@ -99,7 +99,7 @@ pub(crate) struct Journal {
 #[command(after_help = "\
 Examples:
   outbox erase --topic mail.due --key customer-7 --dry-run
-  outbox --as ann --because 'request 4711' erase --topic mail.due --key customer-7")]
+  outbox --as ann --because \"request 4711\" erase --topic mail.due --key customer-7")]
 pub(crate) struct Erase {
     /// Topic name
     #[arg(long)]

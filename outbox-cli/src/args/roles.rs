@@ -11,7 +11,7 @@ use outbox::operator::Role;
 Examples:
   outbox grants relay --to outbox_relay | psql -v ON_ERROR_STOP=1
   outbox grants application relay --to shop --inbox     a service with its own relay
-  outbox grants operator auditor --to 'ann@10.0.%'      an account of MySQL or MariaDB")]
+  outbox grants operator auditor --to \"ann@10.0.%\"      an account of MySQL or MariaDB")]
 pub(crate) struct Grants {
     /// The kinds of work that the role does
     #[arg(required = true, value_name = "KIND")]

@@ -79,6 +79,9 @@ impl From<toml::de::Error> for Wrong {
                 "expected a positive whole number without quotes",
             );
         }
+        if what.contains("unicode value") || what.contains("escaped value") {
+            what += "; put a path with backslashes in single quotes";
+        }
         Self {
             at: error.span(),
             what,
@@ -94,4 +97,20 @@ pub(crate) fn line_at(text: &str, offset: usize) -> usize {
 /// Reads a table of settings.
 pub(crate) fn settings<'de, T: Deserialize<'de>>(table: Spanned<DeValue<'de>>) -> Result<T, Wrong> {
     Ok(T::deserialize(ValueDeserializer::from(table))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use toml::de::DeTable;
+
+    use super::Wrong;
+
+    #[test]
+    fn a_windows_path_in_double_quotes_gets_advice() {
+        for line in [r#"a = "C:\Users\ca.pem""#, r#"a = "C:\shop\ca.pem""#] {
+            let wrong = Wrong::from(DeTable::parse(line).expect_err("has a bad escape"));
+            assert!(wrong.what.ends_with("in single quotes"), "{}", wrong.what);
+            assert!(DeTable::parse(&line.replace('"', "'")).is_ok());
+        }
+    }
 }

@@ -17,7 +17,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::{tell, word},
+    show::{tell, unix_word},
 };
 
 /// Builds the correction from the arguments. Without any of its options, the correction changes nothing.
@@ -128,7 +128,7 @@ fn difference(before: &str, after: &str) -> Option<String> {
     let before = fields(before);
     let after = fields(after);
     let named = |what: &str, fields: Vec<&String>| {
-        let names: Vec<_> = fields.into_iter().map(|name| word(name)).collect();
+        let names: Vec<_> = fields.into_iter().map(|name| unix_word(name)).collect();
         (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")))
     };
     let differences = [
