@@ -16,7 +16,7 @@ concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-# Every job runs as root in Debian 12, where the scripts install what they need. `--init` reaps the servers that the tests kill.
+# The jobs on Linux run as root in Debian 12, where the scripts install what they need. `--init` reaps the servers that the tests kill.
 jobs:
   change:
     runs-on: ubuntu-latest
@@ -28,6 +28,24 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
       - run: .ci/run
+
+  # The README's commands, as a new user runs them.
+  readme:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: '1.95'
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal --no-self-update
+      - run: cargo run --example quickstart
+      - run: cargo build -p outbox-cli
+      - if: runner.os == 'macOS'
+        run: cargo test
 
   list:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
