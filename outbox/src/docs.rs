@@ -95,6 +95,8 @@ page!(exactly_once, "handle/exactly-once.md", of_drivers, api
 page!(drivers, "publish/drivers.md", of_drivers, api
     "[`connect`](crate::connect()), [`blocking`](crate::blocking()), [`Enlist`](crate::Enlist), \
      [`Driver`](crate::Driver), [`EnlistBlocking`](crate::EnlistBlocking)");
+page!(diesel, "publish/diesel.md", of_drivers, api
+    "[`connect`](crate::connect()), [`blocking`](crate::blocking()), [`Delivery::settle_in`](crate::Delivery::settle_in)");
 page!(changing_a_message, "publish/changing-a-message.md", needs [], api
     "[`message`](macro@crate::message), [`DeadLetters::redrive_with`](crate::DeadLetters::redrive_with)");
 page!(renaming, "publish/renaming.md", needs ["sqlite", "testing"], api
@@ -182,6 +184,4 @@ pub mod testing {}
 
 // These pages are sections of `drivers`.
 #[doc(hidden)]
-pub use self::{
-    drivers as diesel, drivers as rusqlite, drivers as sea_orm, drivers as tokio_postgres,
-};
+pub use self::{drivers as rusqlite, drivers as sea_orm, drivers as tokio_postgres};
