@@ -14,7 +14,7 @@ list_full() {
   released        released programs, and the TypeScript and Python that releases generate, on the current tables
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   minimums        the oldest versions of the dependencies that the manifests allow
-  adoption        the manual's page for an existing service: an old lock file, another driver, and TLS
+  adoption        the manual in new projects: SeaORM with an old lock file and TLS, diesel, and sqlx 0.8 on SQLite; needs root
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, and the site
   schema-edits    the schema test and `outbox check` against serde, on a thousand random edits of messages
@@ -297,7 +297,9 @@ job_minimums() {
 }
 
 job_adoption() {
-    tests/adoption/run
+    tests/adoption/existing-service
+    tests/adoption/diesel
+    tests/adoption/sqlite
 }
 
 job_semver() {
