@@ -88,9 +88,10 @@ async fn all_scenarios_pass_on_one_server() {
         rabbitmq_source::a_source_refuses_unsafe_queues_and_wrong_settings,
     ));
     failed.extend(failures!(&server; trouble::ten_topics_on_a_frozen_server_leave_room_for_others));
-    // A scenario that has failed may have left the server frozen.
+    // A scenario that has failed may have left the server frozen, or in an alarm.
     server.signal("-CONT");
     failed.extend(failures!(&server; trouble::an_alarm_is_named_and_holds_up_only_its_topics));
+    server.control("set_vm_memory_high_watermark 0.4").await;
     failed.extend(failures!(
         &mut server;
         no_message_is_lost_and_a_relay_can_start_after_the_server_is_killed,
