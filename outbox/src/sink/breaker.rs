@@ -12,8 +12,9 @@
 //! * **Untested** topics are all others, while the whole sink has had no answer since a call hung. Without this group, each further topic
 //!   would fill the relay once more. It has its own limit, so that a healthy topic need not wait for the trials of the stuck ones.
 //!
-//! A call beyond the limit waits until the group's latest call is a second old. If the destination works again, that call is answered by
-//! then, and all topics resume together. Otherwise the waiting messages are reported as unavailable without being sent.
+//! The messages of a call beyond the limit are reported as unavailable without being sent. But the trials of many topics fall due together,
+//! and after a recovery, each refused topic would wait for another round. So a call first waits for room if the group has just had an answer,
+//! or has just started its first call. It does not wait otherwise, because waiting takes a slot too.
 //!
 //! A sink that answers is never limited, however slowly it does so.
 
@@ -32,6 +33,9 @@ use super::Outgoing;
 
 /// A call that fails sooner has not kept its slot from other topics.
 const HANGS_AFTER: Duration = Duration::from_secs(1);
+
+/// How long calls wait for room after a group's first call or its last answer.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a call that has hung says something about later ones. A stuck topic without a call for this long has no messages left.
 const FORGET_AFTER: Duration = Duration::from_secs(2 * 60);
@@ -83,8 +87,8 @@ enum Group {
 #[derive(Debug, Default)]
 struct Load {
     messages: usize,
-    /// When the latest one will count as hanging.
-    hangs_at: Option<Instant>,
+    /// Until when further calls wait for room.
+    waits_until: Option<Instant>,
 }
 
 /// A call that the breaker has admitted.
@@ -143,8 +147,8 @@ impl Breaker {
             let admitted = self.locked().admit(topic, messages, limit, now);
             match admitted {
                 Ok(call) => return Some(Running(self, call)),
-                Err(hangs_at) if hangs_at <= now => return None,
-                Err(hangs_at) => drop(timeout_at(hangs_at, has_room).await),
+                Err(until) if until <= now => return None,
+                Err(until) => drop(timeout_at(until, has_room).await),
             }
         }
     }
@@ -191,10 +195,12 @@ impl State {
             // One call is always allowed, whatever the size of its batch.
             let fits = |in_flight: usize, limit| in_flight == 0 || in_flight + messages <= limit;
             if !fits(load.messages, limit) || (group == Group::Stuck && !fits(*trials, share)) {
-                return Err(load.hangs_at.unwrap_or(now));
+                return Err(load.waits_until.unwrap_or(now));
+            }
+            if load.messages == 0 {
+                load.waits_until = Some(now + PATIENCE);
             }
             load.messages += messages;
-            load.hangs_at = Some(now + HANGS_AFTER);
             if group == Group::Stuck {
                 *trials += messages;
             }
@@ -227,9 +233,14 @@ impl State {
 
     fn end(&mut self, call: Call, now: Instant) {
         if let Some(group) = call.group {
-            self.groups[group as usize].messages -= call.messages;
+            let topic = self.topics.entry(call.topic).or_default();
+            let load = &mut self.groups[group as usize];
+            load.messages -= call.messages;
+            if topic.answers.answered_at >= Some(call.began) {
+                load.waits_until = Some(now + PATIENCE);
+            }
             if group == Group::Stuck {
-                self.topics.entry(call.topic).or_default().trials -= call.messages;
+                topic.trials -= call.messages;
             }
         }
         let lasted = now - call.began;
@@ -323,15 +334,29 @@ mod tests {
         let hanging = breaker.admit("a", 1, 1).await;
         assert!(breaker.admit("b", 1, 1).await.is_none());
         assert!(breaker.admit("b", 1, 1).await.is_none());
-        assert_eq!(now.elapsed(), HANGS_AFTER);
+        assert_eq!(now.elapsed(), PATIENCE);
         drop(hanging);
 
         let answered = breaker.admit("a", 1, 1).await;
         let (waited, ()) = tokio::join!(breaker.admit("b", 1, 1), async {
-            tokio::time::sleep(HANGS_AFTER / 2).await;
+            tokio::time::sleep(PATIENCE / 2).await;
             drop(answered);
         });
         assert!(waited.is_some());
+    }
+
+    #[test]
+    fn only_an_answer_makes_calls_wait_for_a_group_that_is_busy() {
+        let mut state = State::default();
+        let first = hang(&mut state, &["a", "b", "c"], Instant::now());
+        state.admit("a", 1, 2, first).expect("admitted");
+        let now = first + TIMEOUT / 2;
+        let second = state.admit("b", 1, 2, now).expect("admitted");
+        assert_eq!(state.admit("c", 1, 2, now).err(), Some(first + PATIENCE));
+        state.answered("b", now);
+        state.end(second, now);
+        state.admit("c", 1, 2, now).expect("admitted");
+        assert_eq!(state.admit("c", 1, 2, now).err(), Some(now + PATIENCE));
     }
 
     #[test]
