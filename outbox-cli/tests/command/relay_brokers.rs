@@ -135,7 +135,8 @@ async fn stats_name_a_missing_permission_on_nats() {
     let relay = Running::start(&db, &text);
     let stats = async || {
         let output = command(&db, &["stats"]).output().await.expect("runs");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        let wrapped = String::from_utf8_lossy(&output.stdout);
+        Vec::from_iter(wrapped.split_whitespace()).join(" ")
     };
     let cause = "the user has no permission to publish to `to.nats`";
     eventually(LONG * 2, stats, |stats| stats.contains(cause)).await;

@@ -17,7 +17,7 @@ const CONTEXT: [&str; 5] = [
 ];
 const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 
-/// Returns each configuration with the name of its page. Cargo manifests are only checked for their syntax.
+/// Returns each configuration with the name of its page. Cargo manifests and diesel's settings are only checked for their syntax.
 fn configurations() -> Vec<(String, String)> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let files = std::process::Command::new("git")
@@ -30,7 +30,7 @@ fn configurations() -> Vec<(String, String)> {
         let page = fs::read_to_string(Path::new(root).join(file)).expect("a page");
         for found in block.captures_iter(&page) {
             toml::de::DeTable::parse(&found[1]).unwrap_or_else(|error| panic!("{file}: {error}"));
-            if !found[1].contains("dependencies]") {
+            if !found[1].contains("dependencies]") && !found[1].contains("except_tables") {
                 all.push((file.to_owned(), found[1].to_owned()));
             }
         }
