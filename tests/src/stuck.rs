@@ -254,6 +254,8 @@ impl Watched {
         later.retain(|call| call.began >= first);
         assert!(!later.is_empty(), "the stuck topics have made no trial");
         later.retain(Call::hangs);
+        // A call may begin with a short wait for the place of another.
+        later.iter_mut().for_each(|call| call.began += HANGS / 2);
         for call in &later {
             let running = later.iter().filter(|other| other.runs_at(call.began));
             let sizes = Vec::from_iter(running.map(|other| other.messages));
