@@ -43,7 +43,7 @@ type Attempt = OnceCell<Result<Arc<Connection>, String>>;
 #[derive(Default)]
 pub(crate) struct Shared(Mutex<Arc<Attempt>>);
 
-/// It is closed when its last call has ended.
+/// An open connection. After it has been replaced, it closes when its last call ends.
 struct Connection {
     amqp: lapin::Connection,
     idle: Mutex<Vec<lapin::Channel>>,

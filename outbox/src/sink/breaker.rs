@@ -16,7 +16,7 @@
 //! and after a recovery, each refused topic would wait for another round. So a call first waits for room if the group has just had an answer,
 //! or has just started its first call. It does not wait otherwise, because waiting takes a slot too.
 //!
-//! A sink that answers is never limited, however slowly it does so.
+//! A slow destination is not limited, as long as each call ends with an answer.
 
 use std::{
     collections::BTreeMap,
@@ -67,7 +67,7 @@ struct Topic {
     trials: usize,
 }
 
-/// What is known about the destination of a topic, or of the whole sink.
+/// The latest answer and failure of one topic, or of the whole sink.
 #[derive(Debug, Default)]
 struct Answers {
     answered_at: Option<Instant>,
