@@ -111,7 +111,7 @@ fn change(old: &str, new: &str, forms: &[Files]) -> Vec<(Result<String, String>,
     forms.iter().map(with_files).collect()
 }
 
-/// Asserts that both judges refuse the change, also with the files of the last release.
+/// Asserts that both judges refuse the change, also with the files that 0.1.4 wrote.
 #[track_caller]
 fn assert_refused(old: &str, new: &str, reason: &str) {
     let results = change(old, new, &[Files::Current, Files::Released]);
