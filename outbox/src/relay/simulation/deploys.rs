@@ -24,6 +24,10 @@ use crate::{
 /// The time within which work reaches a sound replica, past up to three broken ones.
 const RESCUE: Duration = millis(90_000);
 
+/// The same if several replicas are cut off. A lane can then return to one of them, which waits four times as long with its next offer.
+/// This allows for two such waits, of 4 and 16 outages of 30 s.
+const SLOW_RESCUE: Duration = millis(900_000);
+
 /// The time within which a lane is served again after its relay began to stop. Without notifications, it takes a few polls.
 const HANDOVER: Duration = millis(5_000);
 
@@ -105,6 +109,15 @@ impl Fleet {
 }
 
 fn broken_replicas(fleet: &mut Fleet) {
+    break_replicas(fleet);
+    let cut_off = (locked(&fleet.checker).defects.values())
+        .filter(|defect| matches!(defect, Defect::CutOff))
+        .count();
+    let bound = if cut_off > 1 { SLOW_RESCUE } else { RESCUE };
+    fleet.within(bound, Fleet::is_empty);
+}
+
+fn break_replicas(fleet: &mut Fleet) {
     let mut relays = fleet.start_several(2 + below(3));
     // The defect is there from the start, or begins while the relay is working.
     fleet.traffic(millis(pick(&[0, 7_000])), 10);
@@ -115,7 +128,6 @@ fn broken_replicas(fleet: &mut Fleet) {
         .map(|id| (id, pick(&[Defect::Errors, Defect::CutOff])));
     locked(&fleet.checker).defects.extend(defects);
     fleet.traffic(millis(15_000), pick(&[3, 10, 60]));
-    fleet.within(RESCUE, Fleet::is_empty);
 }
 
 fn new_version(fleet: &mut Fleet) {
@@ -275,7 +287,9 @@ fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
 #[test]
 fn a_lane_does_not_circle_among_relays_that_are_cut_off() {
     // This seed draws three such relays of four, and a topic on which the fourth is idle.
-    broken_replicas(&mut fleet(242_115_849));
+    let mut fleet = fleet(242_115_849);
+    break_replicas(&mut fleet);
+    fleet.within(RESCUE, Fleet::is_empty);
 }
 
 /// A broken relay can fail with a lane and pass it on between two polls of the relay that offered it.
