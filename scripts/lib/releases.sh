@@ -2,7 +2,7 @@
 # The sources of released versions.
 
 # shellcheck disable=SC2034 # scripts/fetch and scripts/semver read it.
-latest_release=bbcaf56e
+latest_release=a5ce3f37
 
 # usage: unpack_release COMMIT FOLDER
 # The release gets today's lock file and the features that all tests share, so that most of its dependencies are already compiled.
