@@ -1,6 +1,6 @@
 //! Short runs in which replicas are half broken, differ, or come and go. Besides the checker's guarantees, three rules hold:
 //!
-//! * While one sound replica serves a topic, none of its healthy messages dies or stays behind.
+//! * While one sound replica serves a topic, none of its healthy messages dies or stays behind. `broken_replicas` has the exception.
 //! * An orderly handover is bounded.
 //! * No relay is `Live` while one of its lanes stalls.
 //!
@@ -24,9 +24,8 @@ use crate::{
 /// The time within which work reaches a sound replica, past up to three broken ones.
 const RESCUE: Duration = millis(90_000);
 
-/// The same if several replicas are cut off. A lane can then return to one of them, which waits four times as long with its next offer.
-/// This allows for two such waits, of 4 and 16 outages of 30 s.
-const SLOW_RESCUE: Duration = millis(900_000);
+/// The time within which a repaired replica catches up: the longest wait of an outage, and the backlog of its keys.
+const RECOVERY: Duration = millis(45_000);
 
 /// The time within which a lane is served again after its relay began to stop. Without notifications, it takes a few polls.
 const HANDOVER: Duration = millis(5_000);
@@ -108,13 +107,31 @@ impl Fleet {
     }
 }
 
+/// With several broken replicas, a lane can keep returning to one that is cut off, so its wait has no bound. The manual promises only
+/// that this replica reports its trouble, and that a repair ends the wait.
 fn broken_replicas(fleet: &mut Fleet) {
     break_replicas(fleet);
-    let cut_off = (locked(&fleet.checker).defects.values())
-        .filter(|defect| matches!(defect, Defect::CutOff))
-        .count();
-    let bound = if cut_off > 1 { SLOW_RESCUE } else { RESCUE };
-    fleet.within(bound, Fleet::is_empty);
+    if locked(&fleet.checker).defects.len() == 1 {
+        return fleet.within(RESCUE, Fleet::is_empty);
+    }
+    let began = fleet.now;
+    while !fleet.is_empty() && fleet.now.since(began) < RESCUE {
+        fleet.step();
+    }
+    let mut repairs = 0;
+    for process in &fleet.processes {
+        let defects = &mut locked(&fleet.checker).defects;
+        let is_degraded = process.run.context.setup.health_state.health() != Health::Live;
+        if is_degraded && matches!(defects.get(&process.id), Some(Defect::CutOff)) {
+            defects.remove(&process.id);
+            repairs += 1;
+        }
+    }
+    assert!(
+        fleet.is_empty() || repairs > 0,
+        "messages wait, but no replica that is cut off is degraded"
+    );
+    fleet.within(RECOVERY, Fleet::is_empty);
 }
 
 fn break_replicas(fleet: &mut Fleet) {
@@ -307,5 +324,13 @@ fn a_lane_passes_three_broken_relays_whenever_they_poll() {
             fleet.publish(ORDERED, &key, Kind::Healthy, Duration::ZERO);
         }
         fleet.within(RESCUE, Fleet::is_empty);
+    }
+}
+
+#[test]
+fn a_repair_ends_the_wait_of_a_lane_that_returns_to_a_cut_off_relay() {
+    // The first seed draws one such relay and two with errors. The second draws three such relays, and an order group.
+    for seed in [326_523_537, 326_524_650] {
+        run(seed);
     }
 }
