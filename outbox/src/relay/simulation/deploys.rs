@@ -55,12 +55,17 @@ fn fleet(seed: u64) -> Fleet {
     fleet
 }
 
-pub(super) fn run(seed: u64) {
+fn fleet_with_mixed_traffic(seed: u64) -> Fleet {
     let mut fleet = fleet(seed);
     locked(&fleet.checker).handlers_commit = one_in(2);
     fleet.kinds = pick(&KINDS);
+    fleet
+}
+
+pub(super) fn run(seed: u64) {
+    let mut fleet = fleet_with_mixed_traffic(seed);
     match seed % 8 {
-        0..3 => broken_replicas(&mut fleet),
+        0..3 => _ = broken_replicas(&mut fleet),
         3 => new_version(&mut fleet),
         4 => interrupted_call(&mut fleet),
         5 => slow_shutdown(&mut fleet),
@@ -107,16 +112,18 @@ impl Fleet {
     }
 }
 
-/// With several broken replicas, a lane can keep returning to one that is cut off, so its wait has no bound. The manual promises only
-/// that this replica reports its trouble, and that a repair ends the wait.
-fn broken_replicas(fleet: &mut Fleet) {
+/// Returns whether the messages needed a repair. With several broken replicas, a lane can keep returning to one that is cut off, so its
+/// wait has no bound. The manual promises only that this replica is degraded, and that its repair ends the wait.
+fn broken_replicas(fleet: &mut Fleet) -> bool {
     break_replicas(fleet);
     if locked(&fleet.checker).defects.len() == 1 {
-        return fleet.within(RESCUE, Fleet::is_empty);
+        fleet.within(RESCUE, Fleet::is_empty);
+        return false;
     }
-    let began = fleet.now;
-    while !fleet.is_empty() && fleet.now.since(began) < RESCUE {
-        fleet.step();
+    let end = fleet.now.plus(RESCUE);
+    fleet.within(RESCUE + STEP, |it| it.is_empty() || it.now >= end);
+    if fleet.is_empty() {
+        return false;
     }
     let mut repairs = 0;
     for process in &fleet.processes {
@@ -128,10 +135,11 @@ fn broken_replicas(fleet: &mut Fleet) {
         }
     }
     assert!(
-        fleet.is_empty() || repairs > 0,
+        repairs > 0,
         "messages wait, but no replica that is cut off is degraded"
     );
     fleet.within(RECOVERY, Fleet::is_empty);
+    true
 }
 
 fn break_replicas(fleet: &mut Fleet) {
@@ -331,6 +339,9 @@ fn a_lane_passes_three_broken_relays_whenever_they_poll() {
 fn a_repair_ends_the_wait_of_a_lane_that_returns_to_a_cut_off_relay() {
     // The first seed draws one such relay and two with errors. The second draws three such relays, and an order group.
     for seed in [326_523_537, 326_524_650] {
-        run(seed);
+        assert!(
+            broken_replicas(&mut fleet_with_mixed_traffic(seed)),
+            "the seed {seed} no longer needs a repair; replace it with one that does"
+        );
     }
 }
