@@ -136,6 +136,12 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     rows(&db, "blocked_key <> 0", 3).await;
     change(&db, &ACCOUNTS_10, 1..=5).await;
     eventually(LONG, async || judge.count(), |done| *done == 50).await;
+    let blocked_keys = async || {
+        let blocked = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
+        let blocked = blocked.expect("lists").into_iter();
+        blocked.filter_map(|it| it.key).collect::<Vec<_>>()
+    };
+    eventually(LONG, blocked_keys, |keys| *keys == ["gone"]).await;
 
     back.open();
     all_delivered(&db).await;
