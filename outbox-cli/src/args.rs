@@ -348,7 +348,7 @@ pub(crate) struct Keys {
     pub(crate) topic: String,
     /// Show the next 100 keys
     #[arg(long, value_name = "CURSOR", conflicts_with = "json")]
-    pub(crate) after: Option<outbox::operator::HeldUpCursor>,
+    pub(crate) after: Option<outbox::operator::BlockedKeysCursor>,
     /// Print all keys as JSON
     #[arg(long)]
     pub(crate) json: bool,

@@ -72,7 +72,7 @@ fn build(settings: OutboxBuilder) -> Result<Outbox, Failure> {
 impl Database {
     /// A missing SQLite file is created only if `may_be_new` is set and the URL asks for it.
     pub(crate) fn find(args: &args::Database, may_be_new: bool) -> Result<Self, Failure> {
-        let mut settings = Outbox::builder().pooler(args.pooler);
+        let mut settings = Outbox::builder().transaction_pooling(args.pooler);
         if let Some(table) = &args.table {
             settings = settings.table(table);
         }

@@ -43,7 +43,7 @@ impl Publish<'_> {
         quote_spanned! {emitted(ident.span())=>
             #allow
             impl #impl_generics #krate::Publish for #ident #type_generics #bounds {
-                fn publication(&self) -> #krate::Publication<'_> {
+                fn publication(&self) -> #krate::publish::Publication<'_> {
                     #body
                 }
             }
@@ -97,7 +97,7 @@ impl Publish<'_> {
                 /// # Errors
                 ///
                 /// See `outbox::Outbox::publish`.
-                #vis fn #publish<#of_outbox, #via, #of_tx: #krate::Enlist<#via> + ?#prelude::Sized #refusal>(
+                #vis fn #publish<#of_outbox, #via, #of_tx: #krate::publish::Enlist<#via> + ?#prelude::Sized #refusal>(
                     &self,
                     #tx: &#of_outbox mut #of_tx,
                 ) -> #library::Publishing<#of_outbox, #krate::Published> {
@@ -105,7 +105,7 @@ impl Publish<'_> {
                 }
 
                 /// Prepares a publish with options, such as a delay, a dedup key, headers, an id or another outbox.
-                #vis fn #publication(&self) -> #krate::Publication<'_> {
+                #vis fn #publication(&self) -> #krate::publish::Publication<'_> {
                     <Self as #krate::Publish>::publication(self)
                 }
 
@@ -120,7 +120,7 @@ impl Publish<'_> {
                     #of_message,
                     #via,
                     #of_messages: #prelude::IntoIterator<Item = &#of_message Self>,
-                    #of_tx: #krate::Enlist<#via> + ?#prelude::Sized #refusal,
+                    #of_tx: #krate::publish::Enlist<#via> + ?#prelude::Sized #refusal,
                 >(
                     #messages: #of_messages,
                     #tx: &#of_outbox mut #of_tx,

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use outbox::{
     DatabasePool, Error, Outbox,
     operator::{
-        Contents, DeadLetters, Found, HeldUpCursor, HeldUpPage, Journal, MessageRef, Messages,
-        StatsQuery, Story, Traffic,
+        BlockedKeysCursor, BlockedKeysPage, Contents, DeadLetters, Found, Journal, MessageRef,
+        Messages, StatsQuery, Story, Traffic,
     },
 };
 use uuid::Uuid;
@@ -30,13 +30,13 @@ pub(crate) trait Tables: Send + Sync {
 
     async fn some_messages(&self, outbox: &Outbox, topic: &str) -> Result<Found, Error>;
     async fn contents(&self, outbox: &Outbox, id: Uuid) -> Result<Option<Contents>, Error>;
-    async fn held_up(
+    async fn blocked_keys(
         &self,
         outbox: &Outbox,
         topic: &str,
-        after: Option<HeldUpCursor>,
+        after: Option<BlockedKeysCursor>,
         limit: u32,
-    ) -> Result<HeldUpPage, Error>;
+    ) -> Result<BlockedKeysPage, Error>;
     async fn pass_over(&self, outbox: &Outbox, topic: &str, key: &str) -> Result<bool, Error>;
     async fn pause(&self, outbox: &Outbox, topic: &str, reason: Option<&str>) -> Result<(), Error>;
     async fn resume(&self, outbox: &Outbox, topic: &str) -> Result<bool, Error>;
@@ -87,14 +87,14 @@ impl<P: DatabasePool> Tables for P {
         outbox.contents(self, id).await
     }
 
-    async fn held_up(
+    async fn blocked_keys(
         &self,
         outbox: &Outbox,
         topic: &str,
-        after: Option<HeldUpCursor>,
+        after: Option<BlockedKeysCursor>,
         limit: u32,
-    ) -> Result<HeldUpPage, Error> {
-        outbox.held_up_page(self, topic, after, limit).await
+    ) -> Result<BlockedKeysPage, Error> {
+        outbox.blocked_keys_page(self, topic, after, limit).await
     }
 
     async fn pass_over(&self, outbox: &Outbox, topic: &str, key: &str) -> Result<bool, Error> {

@@ -192,16 +192,10 @@ impl OutboxBuilder {
         self
     }
 
-    /// A former name of [`transaction_pooling`](Self::transaction_pooling), kept for compatibility.
-    #[doc(hidden)]
-    pub fn pooler(self, pooler: bool) -> Self {
-        self.transaction_pooling(pooler)
-    }
-
     /// Sets whether relays can notice a commit before their next poll. Default: true.
     ///
     /// * On Postgres, a publishing transaction uses an advisory lock to check whether a relay with a
-    ///   [listener](crate::RelayBuilder::listener) is waiting, and notifies the relay if so. This affects two-phase commit: a
+    ///   [listener](crate::relay::RelayBuilder::listener) is waiting, and notifies the relay if so. This affects two-phase commit: a
     ///   transaction that has sent a notification can't be prepared, and a prepared transaction keeps the lock.
     /// * On MySQL, MariaDB and SQLite, a relay polls for each published message until it has claimed it, for up to a second. This works
     ///   only if the publisher uses a clone of the same [`Outbox`] in the same process.
@@ -237,8 +231,8 @@ impl OutboxBuilder {
     /// Enable this if a change data capture tool, such as Debezium, delivers the messages instead of a relay. Default: false.
     ///
     /// Messages are inserted in the `delivered` state, so no relay claims them and only their INSERT appears in the change stream.
-    /// They can't be delayed, and they send no notification. Remove them with a [retention](crate::Retention) setting or with
-    /// [`Outbox::purge`]. See [`change_data_capture`](crate::change_data_capture).
+    /// They can't be delayed, and they send no notification. Remove them with a [retention](crate::relay::Retention) setting or with
+    /// [`Outbox::purge`]. See [`change_data_capture`](crate::docs::change_data_capture).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]

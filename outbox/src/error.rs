@@ -184,7 +184,7 @@ impl Error {
         }
     }
 
-    /// Creates the error that an [`Enlist`](crate::Enlist) adapter returns when its connection has no open transaction.
+    /// Creates the error that an [`Enlist`](crate::publish::Enlist) adapter returns when its connection has no open transaction.
     ///
     /// ```
     /// assert!(outbox::Error::not_in_transaction().is_not_in_transaction());

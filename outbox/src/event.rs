@@ -31,7 +31,7 @@ pub trait Messages {
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or an enum with `#[outbox::event(prefix = \"...\")]`, above its derives",
     note = "to handle one variant of an `#[outbox::event]`, such as `OrderEvent::Paid(..)`, take its message, `OrderEventPaid`",
     note = "the message must be a handler's first parameter; put other parameters, such as `State` and `Delivery`, after it",
-    note = "to handle a batch, as `Vec<M>` or `outbox::Batch<M>`, write `#[outbox::handler(batch = 100)]`"
+    note = "to handle a batch, as `Vec<M>` or `outbox::handle::Batch<M>`, write `#[outbox::handler(batch = 100)]`"
 )]
 pub trait OwnedMessages: Messages + Sized {
     /// Decodes and validates a payload. The topic must be one of the type's own.

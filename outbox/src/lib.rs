@@ -66,14 +66,6 @@ pub mod schema;
 #[cfg(any(doc, doctest))]
 pub mod docs;
 
-// Earlier paths of the manual's pages.
-#[cfg(any(doc, doctest))]
-#[doc(hidden)]
-pub use self::docs::{
-    change_data_capture, changing_a_message, compile_errors, databases, migrations,
-    observability as metrics, plain_sql,
-};
-
 #[doc(hidden)]
 #[path = "private.rs"]
 pub mod __private;
@@ -115,38 +107,3 @@ pub mod driver {
     pub use crate::store::Sqlx08Connection;
     pub use crate::store::{Answering, Dialect, Driver, DriverError};
 }
-
-// These items are documented in their modules. Their paths in the root were released, so they keep working.
-#[cfg(feature = "axum-0_8")]
-#[doc(hidden)]
-pub use self::inbox::{Idempotency, RequestTransaction, Rollback, idempotent};
-#[doc(hidden)]
-pub use self::{
-    handler::{
-        Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery,
-        origin::Origin,
-    },
-    inbox::{Earlier, Freshness, Inbox, MessageId, Received, Request, Requested},
-    lifecycle::MessageState,
-    operator::{
-        Bulk, Cancellation, DeadLetters, Erase, Erased, Found, HeldUpKey, Journal, MessageRef,
-        Purge, Rescheduling, RouteStats, Standing, Stats, StatsQuery, Story, Subscriber,
-        retention::Retention,
-    },
-    publish::{
-        Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publishing, Replacement,
-        Sqlx, blocking,
-    },
-    relay::{
-        Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, RelayBuilder, RelayHandle,
-        StateOf, Trouble,
-    },
-    router::forwards::Forwards,
-    seal::{Seal, SealError, Sealed},
-    sink::{Outgoing, Sink},
-    store::{
-        Answering, Contents, DeadLetter, DeadReason, Dialect, Discarded, Driver, DriverError,
-        Failure, Fate, Inspected, JournalEntry, ListenerAddress, LiveRelay, MigrationScript,
-        Paused, Unavailable,
-    },
-};

@@ -12,7 +12,7 @@ use crate::{Publish, decode::Undecodable, expiry::Expires, row::lane::Order, ver
 /// Implement it with [`#[outbox::message]`](macro@crate::message). Its functions take no receiver, so that they can't clash with the
 /// type's other methods, such as `garde::Validate::validate`.
 ///
-/// If you implement it by hand, also implement [`Publish`], and return [`Publication::new(self)`](crate::Publication::new) from
+/// If you implement it by hand, also implement [`Publish`], and return [`Publication::new(self)`](crate::publish::Publication::new) from
 /// `publication`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an outbox message",

@@ -254,8 +254,8 @@ pub(crate) fn describe() {
         );
         describe_gauge!("outbox_in_flight", "handlers currently running");
         describe_gauge!("outbox_messages", "rows at the last `Outbox::stats`");
-        let held_up = "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
-        describe_gauge!("outbox_held_up_keys", held_up);
+        let blocked = "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
+        describe_gauge!("outbox_held_up_keys", blocked);
         let oldest = "age of the oldest due message at the last `Outbox::stats`";
         describe_gauge!("outbox_oldest_due_seconds", Unit::Seconds, oldest);
         let failing = "failed messages that wait for another attempt at the last `Outbox::stats`";
@@ -311,7 +311,7 @@ mod backlog {
         postponed: u64,
         oldest_postponed: f64,
         unavailable_for: f64,
-        held_up: u64,
+        blocked_keys: u64,
         is_unrouted: bool,
         /// The number of rows in each of `STATES`.
         rows: [u64; 4],
@@ -360,7 +360,7 @@ mod backlog {
                 failing_for: failing_for.unwrap_or_default().as_secs_f64(),
                 postponed: route.postponed,
                 oldest_postponed: route.oldest_postponed.unwrap_or_default().as_secs_f64(),
-                held_up: route.held_up,
+                blocked_keys: route.blocked_keys,
                 is_unrouted: route.unrouted,
                 rows: [
                     route.pending(),
@@ -382,7 +382,7 @@ mod backlog {
             gauge!("outbox_postponed_messages", &labels).set(float(self.postponed));
             gauge!("outbox_oldest_postponed_seconds", &labels).set(self.oldest_postponed);
             gauge!("outbox_outage_seconds", &labels).set(self.unavailable_for);
-            gauge!("outbox_held_up_keys", &labels).set(float(self.held_up));
+            gauge!("outbox_held_up_keys", &labels).set(float(self.blocked_keys));
             gauge!("outbox_unrouted", &labels).set(float(self.is_unrouted.into()));
             for (state, rows) in STATES.into_iter().zip(self.rows) {
                 let [topic, version] = labels.clone();

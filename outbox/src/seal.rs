@@ -21,7 +21,7 @@ use crate::{Error, error::Kind};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't seal payloads",
     label = "not a seal",
-    note = "write `impl outbox::Seal for {Self}`, with the functions `seal` and `open`"
+    note = "write `impl outbox::seal::Seal for {Self}`, with the functions `seal` and `open`"
 )]
 pub trait Seal: Send + Sync + 'static {
     /// Encrypts the JSON of a message of this topic.

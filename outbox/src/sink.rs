@@ -98,12 +98,12 @@ pub trait Sink: Clone + Send + Sync + 'static {
     /// Checks at startup that messages of this topic can be sent, for example that their queue exists. By default, nothing is
     /// checked.
     ///
-    /// An error makes [`RelayBuilder::build`](crate::RelayBuilder::build) fail. A broker that is down must not do that, so the
+    /// An error makes [`RelayBuilder::build`](crate::relay::RelayBuilder::build) fail. A broker that is down must not do that, so the
     /// relay only logs a warning, and starts, in these cases:
     ///
     /// * The error is [unavailable](HandlerError::unavailable). Return this as soon as you know that there is no connection.
     /// * You passed on an error with `?` whose cause is a refused, lost or timed-out connection (a [`std::io::Error`]).
-    /// * The check takes longer than the [`sink_check_timeout`](crate::RelayBuilder::sink_check_timeout), 5 s by default.
+    /// * The check takes longer than the [`sink_check_timeout`](crate::relay::RelayBuilder::sink_check_timeout), 5 s by default.
     fn check(&self, topic: &str) -> impl Future<Output = Result<(), HandlerError>> + Send {
         let _ = topic;
         async { Ok(()) }
@@ -111,7 +111,7 @@ pub trait Sink: Clone + Send + Sync + 'static {
 
     /// Sends messages of one topic. Report the outcome of each message as soon as you know it.
     ///
-    /// The relay cancels a call that takes longer than the [handler timeout](crate::RelayBuilder::handler_timeout), or than the router
+    /// The relay cancels a call that takes longer than the [handler timeout](crate::relay::RelayBuilder::handler_timeout), or than the router
     /// entry's own `timeout`.
     fn deliver(&self, messages: Vec<Outgoing>) -> impl Future<Output = ()> + Send;
 }

@@ -7,7 +7,11 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use outbox::{Batch, Delivery, HandlerError, Item, Message as _, Standing, State};
+use outbox::{
+    Delivery, HandlerError, Message as _, State,
+    handle::{Batch, Item},
+    operator::Standing,
+};
 
 use crate::{
     Db, Gate,

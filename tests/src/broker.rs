@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{
+    HandlerError,
+    sink::{Outgoing, Sink},
+};
 use uuid::Uuid;
 
 use crate::recorder::{OtherTask, Recorder, Task, run_errand};

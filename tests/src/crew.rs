@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use outbox::{Batch, Delivery, HandlerError, Item, State};
+use outbox::{
+    Delivery, HandlerError, State,
+    handle::{Batch, Item},
+};
 
 use crate::{Gate, recorder::Task};
 

@@ -99,7 +99,7 @@ impl Db {
 
     /// Builds another outbox in this database.
     pub fn outbox_builder(&self) -> OutboxBuilder {
-        Outbox::builder().pooler(self.pooled())
+        Outbox::builder().transaction_pooling(self.pooled())
     }
 
     /// Whether the database is used through a pooler.

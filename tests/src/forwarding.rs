@@ -1,6 +1,6 @@
 //! Wait and shutdown helpers that the tests of all sinks share.
 
-use outbox::{Counts, Health, RelayHandle};
+use outbox::relay::{Counts, Health, RelayHandle};
 
 use crate::{
     Db, eventually,

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use outbox::{Outbox, Seal, SealError, Sealed};
+use outbox::{
+    Outbox,
+    seal::{Seal, SealError, Sealed},
+};
 
 use crate::Db;
 

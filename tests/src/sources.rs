@@ -4,8 +4,9 @@ mod erased;
 pub mod foreign;
 
 use outbox::{
-    Delivery, Message as _, Relay, RelayHandle, Sink, State,
-    relay::SourceState,
+    Delivery, Message as _, Relay, State,
+    relay::{RelayHandle, SourceState},
+    sink::Sink,
     source::{Options, Reader, Source, Start},
 };
 use serde_json::Value;

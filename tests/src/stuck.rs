@@ -7,7 +7,11 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use outbox::{HandlerError, Outgoing, Relay, RelayHandle, Sink, sink::Forwards};
+use outbox::{
+    HandlerError, Relay,
+    relay::RelayHandle,
+    sink::{Forwards, Outgoing, Sink},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

@@ -1,6 +1,10 @@
 //! Helpers that the programs of the conformance suite share.
 
-use outbox::{Counts, Health, Inbox, Relay, RelayHandle};
+use outbox::{
+    Relay,
+    inbox::Inbox,
+    relay::{Counts, Health, RelayHandle},
+};
 use uuid::Uuid;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use outbox::{Enlist, Enlisted};
+use outbox::publish::{Enlist, Enlisted};
 use sqlx::{AssertSqlSafe, MySql, Postgres, Sqlite, Transaction};
 
 /// The adapter under which [`Tx`] joins as a transaction type that is not sqlx's.

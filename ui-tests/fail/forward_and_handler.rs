@@ -1,6 +1,6 @@
 // A topic is handled or forwarded.
 
-use outbox::{Outgoing, Sink};
+use outbox::sink::{Outgoing, Sink};
 
 #[outbox::message(topic = "payments.settled")]
 struct PaymentSettled;

@@ -1,6 +1,6 @@
 // What is written around a forward.
 
-use outbox::{Outgoing, Sink};
+use outbox::sink::{Outgoing, Sink};
 
 #[outbox::message(topic = "payments.settled")]
 struct PaymentSettled;

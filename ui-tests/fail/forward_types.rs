@@ -1,6 +1,6 @@
 // What stands before `=>` is a message, and what stands after it a sink that the state has.
 
-use outbox::{Outgoing, Sink};
+use outbox::sink::{Outgoing, Sink};
 
 #[outbox::message(topic = "payments.settled")]
 struct PaymentSettled;

@@ -1,6 +1,6 @@
 // A forward gets its subscriber's name in the router, not in an attribute.
 
-use outbox::{Outgoing, Sink};
+use outbox::sink::{Outgoing, Sink};
 
 #[outbox::message(topic = "orders.placed", subscribers)]
 struct OrderPlaced;

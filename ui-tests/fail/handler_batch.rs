@@ -1,6 +1,6 @@
 // Handlers that take many messages.
 
-use outbox::{Batch, Delivery};
+use outbox::{Delivery, handle::Batch};
 
 #[outbox::message(topic = "orders.placed")]
 struct OrderPlaced;

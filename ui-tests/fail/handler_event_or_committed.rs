@@ -12,7 +12,7 @@ enum OrderEvent {
 async fn any(_: OrderEvent) {}
 
 #[outbox::handler(batch = 100)]
-async fn book(_: outbox::Batch<OrderPlaced>) -> Result<outbox::Committed, String> {
+async fn book(_: outbox::handle::Batch<OrderPlaced>) -> Result<outbox::handle::Committed, String> {
     Err(String::new())
 }
 

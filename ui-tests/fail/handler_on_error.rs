@@ -3,9 +3,9 @@
 #[outbox::message(topic = "orders.placed")]
 struct OrderPlaced;
 
-fn decide(error: String) -> outbox::Decision {
+fn decide(error: String) -> outbox::handle::Decision {
     let _ = error;
-    outbox::Decision::Retry
+    outbox::handle::Decision::Retry
 }
 
 #[outbox::handler(on_error = decide)]

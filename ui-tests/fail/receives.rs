@@ -1,6 +1,6 @@
 // A received message has a handler or a forward, and comes from a source in the state.
 
-use outbox::{Outgoing, Router, Sink, router};
+use outbox::{Router, router, sink::{Outgoing, Sink}};
 use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
 
 #[outbox::message(topic = "orders.placed")]

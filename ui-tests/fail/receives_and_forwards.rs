@@ -1,6 +1,6 @@
 // `cargo check` finds a message that is sent back, wherever the router is built.
 
-use outbox::{Outgoing, Router, Sink, router};
+use outbox::{Router, router, sink::{Outgoing, Sink}};
 use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
 
 #[outbox::message(topic = "orders.placed")]

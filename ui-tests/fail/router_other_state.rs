@@ -1,6 +1,6 @@
 // Joined routers and extractors of another state.
 
-use outbox::{Delivery, FromDelivery, Router, State};
+use outbox::{Delivery, Router, State, handle::FromDelivery};
 
 #[outbox::message(topic = "orders.placed")]
 pub struct OrderPlaced;

@@ -49,8 +49,8 @@ where
 struct Inner;
 
 impl Publish for Inner {
-    fn publication(&self) -> outbox::Publication<'_> {
-        outbox::Publication::new(&OrderCancelled)
+    fn publication(&self) -> outbox::publish::Publication<'_> {
+        outbox::publish::Publication::new(&OrderCancelled)
     }
 }
 

@@ -5,7 +5,7 @@
 
 //! Documented.
 
-use outbox::{HandlerError, Outgoing, Relay, Sink};
+use outbox::{HandlerError, Relay, sink::{Outgoing, Sink}};
 use sqlx::SqlitePool;
 
 mod billing {

@@ -5,7 +5,7 @@
 
 use std::pin::Pin;
 
-use outbox::{Committed, Decision, HandlerError, Router, State};
+use outbox::{HandlerError, Router, State, handle::{Committed, Decision}};
 
 macro_rules! messages {
     ($($name:ident = $topic:literal),*) => {
@@ -29,7 +29,7 @@ const fn decide(_: &String) -> Decision {
 async fn nothing(_: Vec<A>) {}
 
 #[outbox::handler(batch = 100, linger = "50ms", batch_bytes = "1MiB", topic = "b")]
-async fn any_how(_: outbox::Batch<B>, State(_): State<u8>, _: State<String>) -> anyhow::Result<()> {
+async fn any_how(_: outbox::handle::Batch<B>, State(_): State<u8>, _: State<String>) -> anyhow::Result<()> {
     Ok(())
 }
 

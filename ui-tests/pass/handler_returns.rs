@@ -4,7 +4,7 @@
 
 use std::{error::Error, fmt, pin::Pin, time::Duration};
 
-use outbox::{Decision, HandlerError, ResultExt as _, Router};
+use outbox::{HandlerError, ResultExt as _, Router, handle::Decision};
 
 macro_rules! messages {
     ($($name:ident = $topic:literal),*) => {

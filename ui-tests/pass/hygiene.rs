@@ -75,8 +75,8 @@ pub async fn handle(
     ::core::result::Result::Ok(())
 }
 
-fn decide(_: &::std::string::String) -> ::outbox::Decision {
-    ::outbox::Decision::Retry
+fn decide(_: &::std::string::String) -> ::outbox::handle::Decision {
+    ::outbox::handle::Decision::Retry
 }
 
 #[::outbox::handler(crate = ::outbox)]

@@ -141,14 +141,14 @@ impl outbox::Message for M{n} {{
     fn validate(_: &Self) -> Result<(), outbox::Invalid> {{ Ok(()) }}
 }}
 impl outbox::Publish for M{n} {{
-    fn publication(&self) -> outbox::Publication<'_> {{ outbox::Publication::new(self) }}
+    fn publication(&self) -> outbox::publish::Publication<'_> {{ outbox::publish::Publication::new(self) }}
 }}
 impl M{n} {{
-    pub fn publish<'t, Via, T: outbox::Enlist<Via> + ?Sized>(&self, tx: &'t mut T) -> outbox::Publishing<'t, outbox::Published> {{
+    pub fn publish<'t, Via, T: outbox::publish::Enlist<Via> + ?Sized>(&self, tx: &'t mut T) -> outbox::publish::Publishing<'t, outbox::Published> {{
         outbox::Publish::publish(self, tx)
     }}
-    pub fn publication(&self) -> outbox::Publication<'_> {{ outbox::Publish::publication(self) }}
-    pub fn publish_all<'t, 'm, Via, T: outbox::Enlist<Via> + ?Sized>(messages: impl IntoIterator<Item = &'m Self>, tx: &'t mut T) -> outbox::Publishing<'t, Vec<outbox::Published>> {{
+    pub fn publication(&self) -> outbox::publish::Publication<'_> {{ outbox::Publish::publication(self) }}
+    pub fn publish_all<'t, 'm, Via, T: outbox::publish::Enlist<Via> + ?Sized>(messages: impl IntoIterator<Item = &'m Self>, tx: &'t mut T) -> outbox::publish::Publishing<'t, Vec<outbox::Published>> {{
         outbox::Publish::publish_all(messages, tx)
     }}
 }}

@@ -1,6 +1,6 @@
 //! `outbox keys`, `outbox pass-over`, `outbox unorder` and `outbox ungroup`.
 
-use outbox::operator::{BlockerState, HeldUpKey};
+use outbox::operator::{BlockedKey, BlockerState};
 use serde_json::json;
 
 use crate::{
@@ -21,12 +21,12 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     let outbox = &database.outbox;
     let pool = &database.handle;
     if args.json {
-        let keys = outbox.held_up(pool, &args.topic).await?;
+        let keys = outbox.blocked_keys(pool, &args.topic).await?;
         let keys = serde_json::Value::from_iter(keys.iter().map(as_json));
         return print(&safe_json(&format!("{keys:#}")));
     }
     let page = outbox
-        .held_up_page(pool, &args.topic, args.after, PAGE)
+        .blocked_keys_page(pool, &args.topic, args.after, PAGE)
         .await?;
     let keys = page.keys;
     if keys.is_empty() && page.next.is_none() {
@@ -38,16 +38,16 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     }
     let are_of_subscribers = keys
         .iter()
-        .any(|held_up| handler(&held_up.topic) != handler(&args.topic));
-    let rows = keys.iter().map(|held_up| {
-        let topic = are_of_subscribers.then(|| handler(&held_up.topic).to_owned());
+        .any(|blocked| handler(&blocked.topic) != handler(&args.topic));
+    let rows = keys.iter().map(|blocked| {
+        let topic = are_of_subscribers.then(|| handler(&blocked.topic).to_owned());
         let row = [
-            held_up.key.as_deref().map(short).unwrap_or_default(),
-            held_up.blocker.state.to_string(),
-            held_up.failed_at.map(time).unwrap_or_default(),
-            waiting_count(held_up.waiting),
-            held_up.id.to_string(),
-            short(&held_up.error),
+            blocked.key.as_deref().map(short).unwrap_or_default(),
+            blocked.blocker.state.to_string(),
+            blocked.failed_at.map(time).unwrap_or_default(),
+            waiting_count(blocked.waiting),
+            blocked.id.to_string(),
+            short(&blocked.error),
         ];
         topic.into_iter().chain(row).collect()
     });
@@ -108,19 +108,19 @@ pub(super) fn blocks_key(waiting: u64) -> (&'static str, String) {
     ("blocks", text)
 }
 
-fn as_json(held_up: &HeldUpKey) -> serde_json::Value {
+fn as_json(blocked: &BlockedKey) -> serde_json::Value {
     json!({
-        "topic": held_up.topic,
-        "key": held_up.key,
-        "id": held_up.id,
-        "dead": held_up.is_dead,
-        "error": held_up.error,
-        "failed_at": held_up.failed_at.map(time),
-        "waiting": held_up.waiting,
+        "topic": blocked.topic,
+        "key": blocked.key,
+        "id": blocked.id,
+        "dead": blocked.is_dead,
+        "error": blocked.error,
+        "failed_at": blocked.failed_at.map(time),
+        "waiting": blocked.waiting,
         "blocker": {
-            "id": held_up.blocker.id,
-            "topic": held_up.blocker.topic,
-            "state": held_up.blocker.state.to_string(),
+            "id": blocked.blocker.id,
+            "topic": blocked.blocker.topic,
+            "state": blocked.blocker.state.to_string(),
         },
     })
 }

@@ -53,7 +53,7 @@ fn as_json(stats: &Stats) -> serde_json::Value {
             "processing": route.processing,
             "delivered": route.delivered,
             "dead": route.dead,
-            "held_up_keys": route.held_up,
+            "held_up_keys": route.blocked_keys,
             "failing": route.failing,
             "failing_since": route.failing_since.map(time),
             "last_error": route.last_error,

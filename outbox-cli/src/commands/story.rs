@@ -259,7 +259,7 @@ async fn next(database: &Database, story: &Story) -> Vec<String> {
             "start a relay that handles or forwards version {} of {topic}",
             story.version
         )],
-        Standing::HeldUp { by, .. } | Standing::WaitingInGroup { by, .. } => vec![format!(
+        Standing::Blocked { by, .. } | Standing::WaitingInGroup { by, .. } => vec![format!(
             "to see the message that blocks it: {OUTBOX} show {by}"
         )],
         _ => Vec::new(),
@@ -367,7 +367,7 @@ pub(super) fn as_json(story: &Story) -> Value {
         Standing::Failing { until } => ("failing", json!({"until": time(*until)})),
         Standing::Paused { reason } => ("paused", json!({"reason": reason})),
         Standing::Unrouted => ("unrouted", json!({})),
-        Standing::HeldUp { by, is_dead } => ("held_up", json!({"by": by, "is_dead": is_dead})),
+        Standing::Blocked { by, is_dead } => ("held_up", json!({"by": by, "is_dead": is_dead})),
         Standing::Running { relay, until } => {
             ("running", json!({"relay": relay, "until": time(*until)}))
         }

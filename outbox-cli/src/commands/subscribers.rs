@@ -107,7 +107,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     let outbox = &database.outbox;
     let bulk = || match (args.all, &args.to) {
         (true, _) => outbox.unsubscribe_all(&database.handle, &args.subscriber),
-        (false, Some(to)) => outbox.hand_over(&database.handle, &args.subscriber, to),
+        (false, Some(to)) => outbox.transfer(&database.handle, &args.subscriber, to),
         (false, None) => outbox.unsubscribe(&database.handle, &args.subscriber),
     };
     let count = bulk().dry_run(true).await?;

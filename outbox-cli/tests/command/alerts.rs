@@ -174,7 +174,7 @@ async fn a_busy_hour_raises_no_alert(db: Db) {
         db.publish_all(&Task::numbered(50)).await;
         hour.extend(scraped(&db, 1).await);
     }
-    let is_busy = |counts: &outbox::Counts| counts.delivered > 500 && counts.failed > 50;
+    let is_busy = |counts: &outbox::relay::Counts| counts.delivered > 500 && counts.failed > 50;
     eventually(LONG, async || relay.counts(), is_busy).await;
     relay.shutdown().await.expect("stops");
     let seen = |name: &str| {

@@ -26,9 +26,9 @@ async fn a_blocked_key_is_shown_and_unblocked(db: Db) {
         _ => Ok(()),
     });
     let relay = relay!(db, ACCOUNTS, judge).spawn();
-    let held_up = || db.count("state = 'pending' AND attempts = 0");
+    let blocked = || db.count("state = 'pending' AND attempts = 0");
     eventually(LONG, || db.count("state = 'dead'"), |dead| *dead == 1).await;
-    eventually(LONG, held_up, |waiting| *waiting == 2).await;
+    eventually(LONG, blocked, |waiting| *waiting == 2).await;
     assert_shown("keys", outbox(&db, &["keys", "lab.account"]).await.ok());
     let stats = outbox(&db, &["stats"]).await;
     for text in ["1 key blocked", "outbox keys lab.account"] {

@@ -86,7 +86,8 @@ async fn the_origin_of_a_received_message_is_shown(db: Db) {
 }
 
 async fn a_redrive_shows_between_two_errors(db: Db) {
-    let recorder = Recorder::new(|_: Call| async { Err(HandlerError::cancel("no such account")) });
+    let recorder =
+        Recorder::new(|_: Call| async { Err(HandlerError::dead_letter("no such account")) });
     let relay = relay!(db, TASKS, recorder).spawn();
     let id = db.publish(&Task::named("redriven")).await.id.to_string();
     let died_again = "state = 'dead' AND redrives = 1";

@@ -170,7 +170,7 @@ async fn index(_: Task) -> Result<(), outbox::HandlerError> {
 static SUBSCRIBERS: outbox::Router<Recorder> = outbox::router![mail, index];
 
 async fn a_published_id_shows_all_copies(db: Db) {
-    let keeping = outbox::Retention::new().delivered(secs(3_600));
+    let keeping = outbox::relay::Retention::new().delivered(secs(3_600));
     let relay = outbox_tests::relay!(db, SUBSCRIBERS, Recorder::succeeding(); retention(keeping));
     let id = db.publish(&Task::named("task")).await.id;
     within(LONG, relay.drain()).await.expect("drains");

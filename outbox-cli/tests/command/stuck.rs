@@ -20,7 +20,7 @@ async fn stuck_messages_are_found_explained_and_redriven(db: Db) {
             let broken = broken.load(std::sync::atomic::Ordering::Relaxed);
             async move {
                 match broken {
-                    true => Err(HandlerError::cancel("no such account: 7")),
+                    true => Err(HandlerError::dead_letter("no such account: 7")),
                     false => Ok(()),
                 }
             }

@@ -92,7 +92,7 @@ fn impls(
         let krate = krate.at(span);
         match is_batch {
             true => quote_spanned!(span=> #ty: #private::FromState<#state>),
-            false => quote_spanned!(span=> #ty: #krate::FromDelivery<#state>),
+            false => quote_spanned!(span=> #ty: #krate::handle::FromDelivery<#state>),
         }
     });
     let declared = topic.as_ref().map(|topic| {
@@ -211,7 +211,7 @@ fn start(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
     .map(ours);
     let (names, taken) = taken(handler, |ty, span| {
         let krate = krate.at(span);
-        quote_spanned!(span=> <#ty as #krate::FromDelivery<#state>>::from_delivery(&#delivery, #of_state))
+        quote_spanned!(span=> <#ty as #krate::handle::FromDelivery<#state>>::from_delivery(&#delivery, #of_state))
     });
     let outcome = outcome(
         handler,

@@ -199,7 +199,7 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
     let span = over(ident);
     let body = if sound {
         let krate = krate.at(span);
-        quote_spanned!(span=> #krate::Publication::new(self))
+        quote_spanned!(span=> #krate::publish::Publication::new(self))
     } else {
         stub(span)
     };

@@ -132,7 +132,7 @@ fn handler_batch() -> TokenStream {
         quote! { topic = "orders.placed", batch = 100, batch_bytes = "256KB", linger = "50ms", max_unavailable = "2h" },
         quote! {
             async fn send_receipt(
-                orders: ::outbox::Batch<::user::OrderPlaced>,
+                orders: ::outbox::handle::Batch<::user::OrderPlaced>,
                 ::outbox::State(search): ::outbox::State<::user::Search>,
             ) -> ::std::vec::Vec<::core::result::Result<(), ::user::Failure>> {
                 search.index(orders).await

@@ -129,7 +129,7 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
                 }
             }
             Standing::Unrouted => "No live relay serves this topic and version. Start one that does.",
-            Standing::HeldUp { by, is_dead } => {
+            Standing::Blocked { by, is_dead } => {
                 "Blocked by "
                 a href=(visit.links().to(&format!("messages/{by}"))) { "an earlier message with the same key" }
                 @if *is_dead { ", which is a dead letter." } @else { ", which will be retried." }

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::operator::{BlockerState, HeldUpKey, HeldUpPage, RouteStats, TopicStatus};
+use outbox::operator::{BlockedKey, BlockedKeysPage, BlockerState, RouteStats, TopicStatus};
 
 use super::{
     Watch, all, dead, flow, form, page,
@@ -65,9 +65,13 @@ pub(crate) async fn show(
         ))
     })?;
     let after = fields.given("after").map(str::parse).transpose()?;
-    let held_up = match topic.blocked_keys {
-        0 => HeldUpPage::default(),
-        _ => app.tables.held_up(&app.outbox, name, after, KEYS).await?,
+    let blocked = match topic.blocked_keys {
+        0 => BlockedKeysPage::default(),
+        _ => {
+            app.tables
+                .blocked_keys(&app.outbox, name, after, KEYS)
+                .await?
+        }
     };
     let reasons = match topic.dead {
         0 => None,
@@ -77,15 +81,15 @@ pub(crate) async fn show(
         h1 { (foreign(name)) }
         (all::notice(&stats))
         (troubles::list(&visit, topic, traffic, reasons.as_ref()).unwrap_or_default())
-        @if held_up.total > 0 {
+        @if blocked.total > 0 {
             h2 #blocked { "Blocked keys" }
-            (keys(&visit, &held_up.keys))
-            @if after.is_some() || held_up.next.is_some() {
+            (keys(&visit, &blocked.keys))
+            @if after.is_some() || blocked.next.is_some() {
                 @let first_page = visit.links().with("topic", "name", name);
-                p { "Showing " (held_up.keys.len()) " of " (thousands(held_up.total)) " keys." }
+                p { "Showing " (blocked.keys.len()) " of " (thousands(blocked.total)) " keys." }
                 nav aria-label="Pages" {
                     @if after.is_some() { a href={ (first_page) "#blocked" } { "First page" } }
-                    @if let Some(next) = held_up.next { a rel="next" href={ (first_page) "&after=" (next) "#blocked" } { "Next page" } }
+                    @if let Some(next) = blocked.next { a rel="next" href={ (first_page) "&after=" (next) "#blocked" } { "Next page" } }
                 }
             }
         }
@@ -186,7 +190,7 @@ fn pause(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
     }
 }
 
-fn keys(visit: &Visit, keys: &[HeldUpKey]) -> Markup {
+fn keys(visit: &Visit, keys: &[BlockedKey]) -> Markup {
     let may_pass_over = visit.rights().discard;
     html! {
         table {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use outbox::{HandlerError, Standing, State};
+use outbox::{HandlerError, State, operator::Standing};
 use outbox_tests::{
     Db, Recorder, each, eventually,
     keys::Keys,
@@ -206,7 +206,7 @@ async fn actions_on_a_blocked_key_keep_the_order(db: Db) {
         })
         .await;
         until(&db, ids[2], |standing| {
-            matches!(standing, Standing::HeldUp { .. })
+            matches!(standing, Standing::Blocked { .. })
         })
         .await;
     };

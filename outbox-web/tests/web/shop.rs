@@ -9,7 +9,7 @@ use std::{
 };
 
 use axum::Router;
-use outbox::{Delivery, FromRef, RelayHandle, State};
+use outbox::{Delivery, FromRef, State, relay::RelayHandle};
 use outbox_tests::{Db, each, relay};
 use outbox_web::{Builder, Operator};
 use tokio::net::TcpListener;

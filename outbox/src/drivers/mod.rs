@@ -1,6 +1,6 @@
 //! Support for the transactions of other drivers. Each has a feature that names the driver and its version.
 //!
-//! A driver only has to run one statement with one text parameter. See [`Driver`](crate::Driver).
+//! A driver only has to run one statement with one text parameter. See [`Driver`](crate::driver::Driver).
 
 #[cfg(feature = "diesel-2")]
 mod diesel;

@@ -12,7 +12,7 @@ use super::{Answer, Answering, CallItem, Delivery, Failed, IntoOutcome, Outcome,
 /// A call of a handler, which produces an outcome for each of its messages.
 type Running = BoxFuture<'static, Vec<Outcome>>;
 
-/// One call of a handler that has not started yet. See [`RelayBuilder::around`](crate::RelayBuilder::around).
+/// One call of a handler that has not started yet. See [`RelayBuilder::around`](crate::relay::RelayBuilder::around).
 #[must_use = "the attempt fails unless you await `call.run()`"]
 pub struct Call {
     handler: &'static str,

@@ -228,10 +228,10 @@ impl HandlerError {
 
     /// Adds text that is stored with the error but never logged, such as the body of a response, which may repeat the payload.
     ///
-    /// The detail passes through [`error_text`](crate::RelayBuilder::error_text), is truncated to 500 bytes, and is appended to
+    /// The detail passes through [`error_text`](crate::relay::RelayBuilder::error_text), is truncated to 500 bytes, and is appended to
     /// the error in the message's row. Do not truncate it yourself, so that your `error_text` function sees whole values. The
     /// detail does not appear in logs, spans, [`Relay::failing`](crate::Relay::failing) or
-    /// [`on_dead_letter`](crate::RelayBuilder::on_dead_letter).
+    /// [`on_dead_letter`](crate::relay::RelayBuilder::on_dead_letter).
     ///
     /// The detail is discarded if the message is [sealed](crate::docs::sealing) (encrypted). It is also discarded for an
     /// [unavailable](Self::unavailable) error, because such an error is not stored with the message.
@@ -293,12 +293,6 @@ impl HandlerError {
             detail: None,
             error: error.into(),
         })
-    }
-
-    /// An alias of [`dead_letter`](Self::dead_letter), kept for compatibility.
-    #[doc(hidden)]
-    pub fn cancel(reason: impl Into<BoxError>) -> Self {
-        Self::dead_letter(reason)
     }
 
     /// Returns the decision: whether the message is retried or dead-lettered.
@@ -404,17 +398,7 @@ pub trait ResultExt<T> {
     ///
     /// assert!(quantity("three").is_err());
     /// ```
-    // A provided method, so that external implementations that define only `or_cancel` still compile.
-    fn or_dead_letter(self) -> Result<T, HandlerError>
-    where
-        Self: Sized,
-    {
-        self.or_cancel()
-    }
-
-    /// An alias of [`or_dead_letter`](Self::or_dead_letter), kept for compatibility.
-    #[doc(hidden)]
-    fn or_cancel(self) -> Result<T, HandlerError>;
+    fn or_dead_letter(self) -> Result<T, HandlerError>;
 
     /// Converts the error into one that retries the message after `delay` instead of the backoff.
     ///
@@ -440,43 +424,19 @@ pub trait ResultExt<T> {
     ///     tokio::net::TcpStream::connect((host, 25)).await.or_unavailable()
     /// }
     /// ```
-    // A provided method, so that external implementations that do not define it still compile.
-    fn or_unavailable(self) -> Result<T, HandlerError>
-    where
-        Self: Sized,
-    {
-        self.or_cancel().map_err(|error| {
-            let Carrier { error, .. } = error.0;
-            HandlerError::unavailable(error)
-        })
-    }
+    fn or_unavailable(self) -> Result<T, HandlerError>;
 }
 
 impl<T, E: Into<BoxError>> ResultExt<T> for Result<T, E> {
-    fn or_cancel(self) -> Result<T, HandlerError> {
+    fn or_dead_letter(self) -> Result<T, HandlerError> {
         self.map_err(HandlerError::dead_letter)
     }
 
     fn or_retry_after(self, delay: Duration) -> Result<T, HandlerError> {
         self.map_err(|error| HandlerError::retry_after(delay, error))
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::{Decision, HandlerError, ResultExt as _};
-
-    #[test]
-    fn cancel_aliases_dead_letter_the_message() {
-        let refused = || Err::<(), _>("refused");
-        for error in [
-            HandlerError::dead_letter("refused"),
-            HandlerError::cancel("refused"),
-            refused().or_dead_letter().unwrap_err(),
-            refused().or_cancel().unwrap_err(),
-        ] {
-            assert_eq!(error.decision(), Decision::Cancel);
-            assert_eq!(error.to_string(), "refused");
-        }
+    fn or_unavailable(self) -> Result<T, HandlerError> {
+        self.map_err(HandlerError::unavailable)
     }
 }

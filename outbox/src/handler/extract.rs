@@ -30,7 +30,7 @@ use super::Delivery;
 #[diagnostic::on_unimplemented(
     message = "a handler can't take `{Self}` as an argument",
     label = "not something a delivery can provide",
-    note = "after the message a handler takes `outbox::Delivery`, `outbox::State<T>` and what implements `outbox::FromDelivery`",
+    note = "after the message a handler takes `outbox::Delivery`, `outbox::State<T>` and what implements `outbox::handle::FromDelivery`",
     note = "a part of the relay's state is taken by `State(name): State<T>`; axum's `State` is another type: import `outbox::State`"
 )]
 pub trait FromDelivery<S>: Send {

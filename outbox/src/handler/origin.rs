@@ -13,7 +13,7 @@ impl Origin {
         Self(Arc::new((database, table)))
     }
 
-    /// The name that you passed to [`Outboxes::in_database`](crate::Outboxes::in_database), or `None` for the database of the relay's
+    /// The name that you passed to [`Outboxes::in_database`](crate::relay::Outboxes::in_database), or `None` for the database of the relay's
     /// pool.
     #[must_use]
     pub fn database(&self) -> Option<&str> {

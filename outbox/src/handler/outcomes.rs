@@ -45,7 +45,7 @@ impl Outcomes {
     label = "neither one outcome for all messages nor a list with one for each",
     note = "return `()` or `Result<(), E>` for all of them, or `Vec<Result<(), E>>` with one for each, by position",
     note = "`E` is a std error, `anyhow::Error`, a boxed error, a `String` or `outbox::HandlerError`",
-    note = "in place of returning `Committed`, take `outbox::Batch<M>`, call `item.delivery.settle_in(&mut tx)` for each item, and commit"
+    note = "in place of returning `Committed`, take `outbox::handle::Batch<M>`, call `item.delivery.settle_in(&mut tx)` for each item, and commit"
 )]
 pub trait IntoOutcomes {
     /// Converts the return value into outcomes for the relay.

@@ -14,8 +14,8 @@ use crate::event::{OwnedMessages, Stored};
 /// The first argument of a handler with `batch`, converted from a [`Batch`].
 #[diagnostic::on_unimplemented(
     message = "a handler with `batch` can't take `{Self}`",
-    label = "neither `Vec<M>` nor `outbox::Batch<M>`",
-    note = "take `Vec<M>`, or `outbox::Batch<M>` for the delivery of each message; or remove `batch`"
+    label = "neither `Vec<M>` nor `outbox::handle::Batch<M>`",
+    note = "take `Vec<M>`, or `outbox::handle::Batch<M>` for the delivery of each message; or remove `batch`"
 )]
 pub trait Batched: From<Batch<Self::Message>> {
     /// The message type.
@@ -34,7 +34,7 @@ impl<M: OwnedMessages> Batched for Vec<M> {
 #[diagnostic::on_unimplemented(
     message = "a handler with `batch` can't take `{Self}` as an argument",
     label = "belongs to one message, and there are many",
-    note = "take `outbox::Batch<M>` in place of `Vec<M>`: each of its items has the message and its `delivery`",
+    note = "take `outbox::handle::Batch<M>` in place of `Vec<M>`: each of its items has the message and its `delivery`",
     note = "after its messages such a handler takes `outbox::State<T>` only"
 )]
 pub trait FromState<S>: Send {

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::spellings::Spellings;
 use crate::{Delivery, Error, error::Kind};
 
-/// The id of a message in an [`Inbox`](crate::Inbox). You can pass a `Uuid`, a string, a `&Delivery`, or an `Option<&str>` such as a
+/// The id of a message in an [`Inbox`](crate::inbox::Inbox). You can pass a `Uuid`, a string, a `&Delivery`, or an `Option<&str>` such as a
 /// header's value. The inbox returns an error for `None`.
 ///
 /// All spellings of a UUID count as the same id: upper or lower case, with or without hyphens, in braces, or after `urn:uuid:`. Any

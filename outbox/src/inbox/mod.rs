@@ -30,7 +30,7 @@ use crate::{
 /// first to end.
 ///
 /// [`Outbox::migrate_inbox`] creates the table. Ids are kept for 30 days by default. See
-/// [`Retention::inbox`](crate::Retention::inbox).
+/// [`Retention::inbox`](crate::relay::Retention::inbox).
 ///
 /// ```no_run
 /// # #[cfg(feature = "postgres")]

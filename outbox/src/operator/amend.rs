@@ -18,7 +18,7 @@ use crate::{
 pub struct MessageRef(pub(super) Target);
 
 impl MessageRef {
-    /// Refers to the message of type `M` that was published with this [dedup key](crate::Publication::dedup_key).
+    /// Refers to the message of type `M` that was published with this [dedup key](crate::publish::Publication::dedup_key).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]

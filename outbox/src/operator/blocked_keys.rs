@@ -1,10 +1,10 @@
 //! Lists the blocked keys of a topic, completely or in pages.
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::SystemTime};
 
 use uuid::Uuid;
 
-use super::{Blocker, HeldUpKey, story::Around};
+use super::{Blocker, story::Around};
 use crate::{
     Error, Outbox,
     error::Context as _,
@@ -18,33 +18,56 @@ const LISTING: &str = "listing blocked keys";
 /// The number of keys whose messages, with all their errors, are read at a time.
 const CHUNK: usize = 1_000;
 
-/// One page of blocked keys. Returned by [`Outbox::held_up_page`].
+/// A blocked key of an ordered topic: its first message failed, and the later ones wait behind it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlockedKey {
+    /// The topic or, if the key is blocked for a subscriber, the topic and subscriber, such as `accounts.changed@audit`.
+    pub topic: String,
+    /// The blocked key.
+    pub key: Option<String>,
+    /// The id of the key's first message in this topic, which has failed or waits for another topic of its order group.
+    pub id: Uuid,
+    /// Whether that message is a dead letter. If so, the key stays blocked until an operator redrives, discards or
+    /// [skips](Outbox::pass_over) the message. Otherwise, see [`blocker`](Self::blocker).
+    pub is_dead: bool,
+    /// The failed message's last error or, in an order group, the message of another topic that it waits for.
+    pub error: String,
+    /// The time of the last failure, by the database's clock.
+    pub failed_at: Option<SystemTime>,
+    /// The number of waiting messages with this key. Counting stops at 10,000.
+    pub waiting: u64,
+    /// The message that the key waits for: the message `id` or, in an order group, an earlier message of another topic.
+    pub blocker: Blocker,
+}
+
+/// One page of blocked keys. Returned by [`Outbox::blocked_keys_page`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct HeldUpPage {
+pub struct BlockedKeysPage {
     /// The keys of this page, earliest failure first. A key is left out while all its messages are in flight.
-    pub keys: Vec<HeldUpKey>,
+    pub keys: Vec<BlockedKey>,
     /// The number of keys on all pages together.
     pub total: u64,
     /// The start of the next page, or `None` if this is the last page.
-    pub next: Option<HeldUpCursor>,
+    pub next: Option<BlockedKeysCursor>,
 }
 
 /// A position in a list of blocked keys. It stays valid when keys fail again or are unblocked.
 ///
 /// `Display` and `FromStr` convert it to and from text that is safe in a URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HeldUpCursor(u128);
+pub struct BlockedKeysCursor(u128);
 
 impl Outbox {
     /// Lists the keys of an ordered topic that are blocked by a failed or postponed message, for the topic's handler or any of its
-    /// subscribers, earliest failure first. If there may be thousands, use [`held_up_page`](Self::held_up_page).
+    /// subscribers, earliest failure first. If there may be thousands, use [`blocked_keys_page`](Self::blocked_keys_page).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
-    /// for held_up in outbox.held_up(pool, "accounts.changed").await? {
-    ///     println!("{:?}: {} waiting, {}", held_up.key, held_up.waiting, held_up.error);
+    /// for blocked in outbox.blocked_keys(pool, "accounts.changed").await? {
+    ///     println!("{:?}: {} waiting, {}", blocked.key, blocked.waiting, blocked.error);
     /// }
     /// # Ok(())
     /// # }
@@ -54,21 +77,23 @@ impl Outbox {
     ///
     /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
     /// [`Error::is_schema_mismatch`] if the table is missing.
-    #[doc(alias = "blocked_keys")]
-    pub async fn held_up(
+    pub async fn blocked_keys(
         &self,
         pool: &impl DatabasePool,
         topic: &str,
-    ) -> Result<Vec<HeldUpKey>, Error> {
-        Ok(self.held_up_page(pool, topic, None, u32::MAX).await?.keys)
+    ) -> Result<Vec<BlockedKey>, Error> {
+        Ok(self
+            .blocked_keys_page(pool, topic, None, u32::MAX)
+            .await?
+            .keys)
     }
 
-    /// Like [`held_up`](Self::held_up), but returns at most `limit` keys. A limit of 0 counts as 1. To continue, pass
-    /// [`HeldUpPage::next`] as `after`. Keys are divided into pages by their hashes, so a key that fails again stays on its page.
+    /// Like [`blocked`](Self::blocked_keys), but returns at most `limit` keys. A limit of 0 counts as 1. To continue, pass
+    /// [`BlockedKeysPage::next`] as `after`. Keys are divided into pages by their hashes, so a key that fails again stays on its page.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let page = outbox::Outbox::default().held_up_page(pool, "accounts.changed", None, 100).await?;
+    /// let page = outbox::Outbox::default().blocked_keys_page(pool, "accounts.changed", None, 100).await?;
     /// println!("{} of {} blocked keys", page.keys.len(), page.total);
     /// # Ok(())
     /// # }
@@ -76,14 +101,14 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`held_up`](Self::held_up).
-    pub async fn held_up_page(
+    /// See [`blocked`](Self::blocked_keys).
+    pub async fn blocked_keys_page(
         &self,
         pool: &impl DatabasePool,
         topic: &str,
-        after: Option<HeldUpCursor>,
+        after: Option<BlockedKeysCursor>,
         limit: u32,
-    ) -> Result<HeldUpPage, Error> {
+    ) -> Result<BlockedKeysPage, Error> {
         Error::check_topic_or_subscriber(topic)?;
         let store = store::reach(self.prepared(), pool)?;
         let queues = store.admin().key_queues(Queue::parse(topic)).await;
@@ -92,7 +117,7 @@ impl Outbox {
         let limit = limit.max(1) as usize;
         queues.retain(|queue| after.is_none_or(|after| position(queue) > after.0));
         queues.sort_by_cached_key(position);
-        let next = (queues.len() > limit).then(|| HeldUpCursor(position(&queues[limit - 1])));
+        let next = (queues.len() > limit).then(|| BlockedKeysCursor(position(&queues[limit - 1])));
         queues.truncate(limit);
 
         let around = Around::of(&*store).await?;
@@ -102,7 +127,7 @@ impl Outbox {
             keys.extend(described.context(LISTING)?);
         }
         keys.sort_by_key(|key| key.failed_at);
-        Ok(HeldUpPage { keys, total, next })
+        Ok(BlockedKeysPage { keys, total, next })
     }
 }
 
@@ -115,7 +140,7 @@ async fn describe(
     admin: &Admin,
     queues: &[KeyQueue],
     around: &Around<'_>,
-) -> Result<Vec<HeldUpKey>, sqlx::Error> {
+) -> Result<Vec<BlockedKey>, sqlx::Error> {
     let firsts = admin.first_in_queues(queues).await?;
     let ids: Vec<_> = firsts.values().map(|first| first.id).collect();
     let rows = admin.messages(&ids).await?.into_iter();
@@ -134,7 +159,7 @@ async fn describe(
             }
             None => last.map(|last| last.text.clone()).unwrap_or_default(),
         };
-        HeldUpKey {
+        BlockedKey {
             topic: row.route.queue.to_string(),
             id: row.id,
             is_dead: first.is_dead,
@@ -183,13 +208,13 @@ async fn predecessors(
     Ok(found)
 }
 
-impl fmt::Display for HeldUpCursor {
+impl fmt::Display for BlockedKeysCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
     }
 }
 
-impl FromStr for HeldUpCursor {
+impl FromStr for BlockedKeysCursor {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {

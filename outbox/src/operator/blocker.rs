@@ -11,7 +11,7 @@ use crate::{
     store::{Failure, MessageRow},
 };
 
-/// The message that a [blocked key](crate::operator::HeldUpKey) waits for.
+/// The message that a [blocked key](crate::operator::BlockedKey) waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Blocker {

@@ -33,7 +33,7 @@ impl Outbox {
         script(self, pool, roles, grantee, false)
     }
 
-    /// Like [`grant_script`](Self::grant_script), and also covers the table of the [inbox](crate::Inbox), which must exist when
+    /// Like [`grant_script`](Self::grant_script), and also covers the table of the [inbox](crate::inbox::Inbox), which must exist when
     /// you run the statements.
     ///
     /// ```no_run

@@ -21,7 +21,7 @@ pub struct Inventory {
 }
 
 impl Outbox {
-    /// Lists the running relays with their [service files](crate::RelayBuilder::service_file), and counts the undelivered messages
+    /// Lists the running relays with their [service files](crate::relay::RelayBuilder::service_file), and counts the undelivered messages
     /// of each version. `outbox check --live` uses this call.
     ///
     /// The call writes nothing and reads no payloads. It passes over the whole table in short statements, so use

@@ -109,7 +109,7 @@ impl Outbox {
     ///
     /// During the transition, triggers decode the rows that publishers of those formats write, which makes each publish slower.
     /// Afterwards, such a publisher fails or writes rows that no relay delivers. Publishers don't register, so you must make sure that
-    /// none is left. Programs that publish with [plain SQL](crate::plain_sql) need no transition.
+    /// none is left. Programs that publish with [plain SQL](crate::docs::plain_sql) need no transition.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -157,7 +157,7 @@ impl Outbox {
         store::reach(self.prepared(), pool)?.check_capture().await
     }
 
-    /// Creates the [inbox](crate::Inbox) table that belongs to this outbox, if it does not exist. The inbox needs no other table, so a
+    /// Creates the [inbox](crate::inbox::Inbox) table that belongs to this outbox, if it does not exist. The inbox needs no other table, so a
     /// service that only receives messages needs no other migration.
     ///
     /// ```no_run
@@ -175,7 +175,7 @@ impl Outbox {
         store::reach(self.prepared(), pool)?.migrate_inbox().await
     }
 
-    /// Checks that the pool's role has the privileges to purge the [inbox](crate::Inbox), if there is one. A relay that lacks them
+    /// Checks that the pool's role has the privileges to purge the [inbox](crate::inbox::Inbox), if there is one. A relay that lacks them
     /// keeps running without purging, and the inbox grows.
     ///
     /// ```no_run
@@ -322,7 +322,7 @@ impl Outbox {
     ///
     /// The SQL is an INSERT of the required columns, with an example topic and payload. On Postgres it also notifies listening relays,
     /// unless you set [`wake(false)`](crate::OutboxBuilder::wake), and a comment shows the function that does both. See
-    /// [`plain_sql`](crate::plain_sql) for the optional columns. The database is not contacted, and a pool from `connect_lazy` is
+    /// [`plain_sql`](crate::docs::plain_sql) for the optional columns. The database is not contacted, and a pool from `connect_lazy` is
     /// enough.
     ///
     /// ```no_run

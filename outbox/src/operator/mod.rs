@@ -16,11 +16,11 @@ pub(crate) mod dead_letters;
 mod doctor;
 pub(crate) mod erase;
 mod grants;
-pub(crate) mod held_up;
 mod inventory;
 pub(crate) mod journal;
 mod messages;
 pub(crate) mod migrate;
+pub(crate) mod pass_over;
 pub(crate) mod pause;
 mod problems;
 pub(crate) mod purge;
@@ -38,14 +38,13 @@ mod traffic;
 pub use self::{
     activity::{Activity, Bottleneck},
     amend::{Cancellation, MessageRef, Rescheduling},
-    blocked_keys::{HeldUpCursor, HeldUpPage},
+    blocked_keys::{BlockedKey, BlockedKeysCursor, BlockedKeysPage},
     blocker::{Blocker, BlockerState},
     bulk::Bulk,
     correct::Correction,
     dead_letters::DeadLetters,
     doctor::Finding,
     erase::{Erase, Erased},
-    held_up::HeldUpKey,
     inventory::Inventory,
     journal::Journal,
     messages::{Messages, Scan, Scanned, WaitingCursor, WaitingPage},

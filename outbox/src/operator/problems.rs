@@ -69,7 +69,7 @@ pub enum Problem {
     Unavailable,
     /// A source of the topic reports an error.
     SourceFailing,
-    /// Keys are blocked; [`Outbox::held_up`](crate::Outbox::held_up) lists them.
+    /// Keys are blocked; [`Outbox::blocked_keys`](crate::Outbox::blocked_keys) lists them.
     Blocked,
     /// Messages have failed and are waiting for a retry.
     Failing,
@@ -108,7 +108,7 @@ impl Stats {
     /// Like [`topics`](Self::topics), with one entry for each handler: the copies for an unnamed handler, `topic@`, count towards `topic`.
     ///
     /// ```no_run
-    /// # fn example(stats: &outbox::Stats) {
+    /// # fn example(stats: &outbox::operator::Stats) {
     /// for handler in stats.handlers() {
     ///     println!("{}: {} dead", handler.name, handler.dead);
     /// }
@@ -150,7 +150,7 @@ impl Stats {
                 topic.last_failed = route.last_failed;
             }
             topic.dead += route.dead;
-            topic.blocked_keys += route.held_up;
+            topic.blocked_keys += route.blocked_keys;
             topic.oldest_due = topic.oldest_due.max(route.oldest_due);
             topic.versions.push(route);
             if route.unrouted {

@@ -99,7 +99,7 @@ impl Purge {
         self
     }
 
-    /// Selects the [inbox](crate::Inbox) records of messages that were handled at least `age` ago. If one of those messages
+    /// Selects the [inbox](crate::inbox::Inbox) records of messages that were handled at least `age` ago. If one of those messages
     /// arrives again, it is handled again.
     ///
     /// ```no_run

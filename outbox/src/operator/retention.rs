@@ -10,7 +10,7 @@ use crate::{
 /// How long settled messages are kept in the table. A row's age counts from when it was settled.
 ///
 /// By default, delivered messages are deleted immediately. Dead letters, the notes on discarded messages and the journal are kept
-/// indefinitely. An [inbox](crate::Inbox), if you have one, keeps its ids for 30 days.
+/// indefinitely. An [inbox](crate::inbox::Inbox), if you have one, keeps its ids for 30 days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[must_use]
 pub struct Retention {
@@ -78,7 +78,7 @@ impl Retention {
         self
     }
 
-    /// Deletes ids from the [inbox](crate::Inbox) after this long. Default: 30 days, or longer if another relay of the outbox has
+    /// Deletes ids from the [inbox](crate::inbox::Inbox) after this long. Default: 30 days, or longer if another relay of the outbox has
     /// asked for that.
     ///
     /// A message that arrives again after its id was deleted is handled again. Choose an age that is longer than your broker keeps

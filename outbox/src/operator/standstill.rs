@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use uuid::Uuid;
 
-use super::held_up::TIMEOUT;
+use super::pass_over::TIMEOUT;
 use crate::{
     Error,
     error::Context as _,

@@ -87,7 +87,7 @@ pub struct RouteStats {
     pub unavailable: Option<Unavailable>,
     /// The number of keys that are blocked by a failed or postponed message. Only ordered topics have blocked keys. Each key is
     /// counted once, under the version of the message that blocks it.
-    pub held_up: u64,
+    pub blocked_keys: u64,
     /// Whether the topic is ordered by key, or has messages that were published as ordered; see [Order](crate::docs::order).
     pub ordered: bool,
     /// Whether messages were published with a tenant; see [Tenants](crate::docs::tenants).
@@ -304,7 +304,7 @@ struct Sum {
     /// How many of the failing and postponed rows are counted as scheduled. A row that blocks its key keeps its due time.
     in_backoff: u64,
     oldest_ready: Option<Duration>,
-    held_up: u64,
+    blocked_keys: u64,
     is_unrouted: bool,
     is_ordered: bool,
     has_tenants: bool,
@@ -326,7 +326,7 @@ fn add_up(
                 postponed: None,
                 in_backoff: 0,
                 oldest_ready: None,
-                held_up: 0,
+                blocked_keys: 0,
                 is_unrouted: false,
                 is_ordered: false,
                 has_tenants: false,
@@ -346,7 +346,8 @@ fn add_up(
         sum.has_tenants |= count.route.variant.share > 0;
     }
     for route in blocking(counts, &failing) {
-        sums.entry(name(route)).and_modify(|sum| sum.held_up += 1);
+        sums.entry(name(route))
+            .and_modify(|sum| sum.blocked_keys += 1);
     }
     for failing in failing {
         let Some(sum) = sums.get_mut(&name(&failing.route)) else {
@@ -430,7 +431,7 @@ impl RouteStats {
             unrouted: sum.is_unrouted,
             paused: is_paused,
             unavailable,
-            held_up: sum.held_up,
+            blocked_keys: sum.blocked_keys,
             ordered: sum.is_ordered,
             tenants: sum.has_tenants,
             failing: failing.as_ref().map_or(0, |failing| failing.count),

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     bulk::{Bulk, Work},
-    held_up::{TIMEOUT, restore},
+    pass_over::{TIMEOUT, restore},
     standstill::{is_ordered, stand_still},
 };
 use crate::{
@@ -109,7 +109,7 @@ impl Outbox {
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// outbox::Outbox::default().hand_over(pool, "orders.placed@mailer", "post").await?;
+    /// outbox::Outbox::default().transfer(pool, "orders.placed@mailer", "post").await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -118,8 +118,7 @@ impl Outbox {
     ///
     /// The errors of [`unsubscribe`](Self::unsubscribe), and [`Error::is_config`] if the topic is ordered and a relay is
     /// delivering its messages.
-    #[doc(alias = "transfer")]
-    pub fn hand_over(&self, pool: &impl DatabasePool, subscriber: &str, name: &str) -> Bulk {
+    pub fn transfer(&self, pool: &impl DatabasePool, subscriber: &str, name: &str) -> Bulk {
         self.end(pool, subscriber, |topic| {
             let to = format!("{topic}@{name}");
             Error::check_subscriber(&to)?;

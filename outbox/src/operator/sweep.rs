@@ -1,4 +1,4 @@
-//! Redrives or discards dead letters in chunks, oldest first, for the bulk operations of [`DeadLetters`](crate::DeadLetters).
+//! Redrives or discards dead letters in chunks, oldest first, for the bulk operations of [`DeadLetters`](crate::operator::DeadLetters).
 
 use std::{sync::Arc, time::Duration};
 

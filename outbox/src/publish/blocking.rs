@@ -16,7 +16,7 @@ use crate::{
 /// A blocking version of [`Driver::run`].
 type Run<'t> = dyn FnMut(&str, Option<&str>) -> Result<Vec<String>, DriverError> + 't;
 
-/// An open transaction of a blocking driver. It is the counterpart of [`Enlist`](crate::Enlist) for use with [`blocking`].
+/// An open transaction of a blocking driver. It is the counterpart of [`Enlist`](crate::publish::Enlist) for use with [`blocking`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an open transaction of a blocking driver",
     label = "not an open transaction",

@@ -15,7 +15,7 @@ static HOOK: RwLock<Option<Hook>> = RwLock::new(None);
 /// Sets the function that adds headers to every message that this process publishes, in any outbox. It replaces an earlier one.
 ///
 /// The hook runs in the caller's task when `publish` is called, not when its future is awaited. It also runs for recurring messages
-/// that have a type, outside of your task-locals. A header from [`Publication::header`](crate::Publication::header) takes precedence.
+/// that have a type, outside of your task-locals. A header from [`Publication::header`](crate::publish::Publication::header) takes precedence.
 ///
 /// If the hook panics, or sets a name that begins with `outbox-`, the publish fails with [`Error::is_config`] and writes nothing.
 ///

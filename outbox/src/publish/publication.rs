@@ -200,7 +200,7 @@ impl<'m> Publication<'m> {
     }
 
     /// Publishes only if the table has no message of this topic with the same dedup key. Otherwise the result is
-    /// [`Fate::Duplicate`](crate::Fate::Duplicate). The key is limited to 1,024 bytes.
+    /// [`Fate::Duplicate`](crate::publish::Fate::Duplicate). The key is limited to 1,024 bytes.
     ///
     /// A dead letter still counts as a duplicate. A delivered message does not count once it is deleted, which by default is
     /// immediately. To remember the key for longer, add a [`dedup_window`](Self::dedup_window).
@@ -224,7 +224,7 @@ impl<'m> Publication<'m> {
     }
 
     /// Remembers the message's [id](Self::id) and [dedup key](Self::dedup_key) for at least this long after its delivery, up to
-    /// 100 years. During that time, publishing either of them again is a [`Fate::Duplicate`](crate::Fate::Duplicate).
+    /// 100 years. During that time, publishing either of them again is a [`Fate::Duplicate`](crate::publish::Fate::Duplicate).
     ///
     /// The payload and the headers are not kept. See [Publish](crate::docs::publishing) and its [limits](crate::docs::message_limits).
     ///
@@ -269,7 +269,7 @@ impl<'m> Publication<'m> {
     }
 
     /// Gives the message this id instead of a new UUIDv7. If the table already has a message with this id, or a subscriber's copy of
-    /// one, the result is [`Fate::Duplicate`](crate::Fate::Duplicate).
+    /// one, the result is [`Fate::Duplicate`](crate::publish::Fate::Duplicate).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]

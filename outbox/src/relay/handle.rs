@@ -32,7 +32,7 @@ impl RelayHandle {
     /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
     /// let handle = relay.spawn();
     /// let counts = handle.shutdown().await?;
-    /// println!("delivered {}, released {}", counts.delivered, counts.given_back);
+    /// println!("delivered {}, released {}", counts.delivered, counts.released);
     /// # Ok(())
     /// # }
     /// ```

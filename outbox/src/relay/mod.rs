@@ -73,9 +73,9 @@ pub use self::{
     rehearsal::{Rehearsal, RehearsalGroup, RehearsalReport},
     status::{
         counts::Counts,
-        dead_letter_hook::Died,
+        dead_letter_hook::DeadLettered,
         failing::Failing,
-        health::{Health, Trouble},
+        health::{Degradation, Health},
         sources::{SourceState, SourceStatus},
     },
 };

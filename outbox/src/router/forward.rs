@@ -10,7 +10,7 @@ const DURATIONS: RangeInclusive<Duration> =
     Duration::from_millis(1)..=Duration::from_secs(30 * 24 * 60 * 60);
 
 /// A topic to forward, with the settings that a router takes in parentheses. Pass it to
-/// [`Forwards::forward`](crate::Forwards::forward).
+/// [`Forwards::forward`](crate::sink::Forwards::forward).
 ///
 /// Durations must be between 1 ms and 30 days, and numbers at least 1. Consecutive versions share their concurrency and rate.
 #[derive(Debug, Clone)]
@@ -24,7 +24,7 @@ pub struct Forward {
 }
 
 impl Forward {
-    /// Forwards these versions of a topic in any order, like [`Forwards::topic`](crate::Forwards::topic).
+    /// Forwards these versions of a topic in any order, like [`Forwards::topic`](crate::sink::Forwards::topic).
     pub fn topic(topic: &str, versions: impl IntoIterator<Item = u32>) -> Self {
         let versions = Vec::from_iter(BTreeSet::from_iter(versions));
         let consecutive = versions.chunk_by(|one, next| one + 1 == *next);
@@ -37,7 +37,7 @@ impl Forward {
         }
     }
 
-    /// Forwards the messages of each key in order, like [`Forwards::ordered`](crate::Forwards::ordered).
+    /// Forwards the messages of each key in order, like [`Forwards::ordered`](crate::sink::Forwards::ordered).
     pub fn ordered(topic: &str, versions: RangeInclusive<u32>) -> Self {
         Self {
             versions: vec![versions],
@@ -82,7 +82,7 @@ impl Forward {
         self
     }
 
-    /// Lowers the number of messages in one call. Default: the sink's own [`batch`](crate::Sink::batch).
+    /// Lowers the number of messages in one call. Default: the sink's own [`batch`](crate::sink::Sink::batch).
     pub fn batch(mut self, messages: u32) -> Self {
         self.policy = self.policy.with_batch(messages);
         self

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A list of recurring messages that a relay publishes. Create it with [`schedule!`](crate::schedule!), and pass it to
-/// [`RelayBuilder::schedule`](crate::RelayBuilder::schedule).
+/// [`RelayBuilder::schedule`](crate::relay::RelayBuilder::schedule).
 #[derive(Debug, Clone, Default)]
 pub struct Schedule(Vec<Recurring>);
 

@@ -13,7 +13,7 @@ const LARGEST_INSPECTED: usize = 8 * 1024 * 1024;
 /// A source's name, its limits, and the format of its records. A string converts into the default options with that name.
 ///
 /// By default, a source reads the records of this library's sinks, CloudEvents, and the records of Debezium's outbox event router. For
-/// other producers, say where the id, the topic, the key and the version are. [`RelayBuilder::build`](crate::RelayBuilder::build) fails
+/// other producers, say where the id, the topic, the key and the version are. [`RelayBuilder::build`](crate::relay::RelayBuilder::build) fails
 /// if a setting is out of range.
 ///
 /// ```
@@ -237,7 +237,7 @@ impl Options {
         super::format::parse(record, self, LARGEST_INSPECTED).topic
     }
 
-    /// Checks the settings, as [`RelayBuilder::build`](crate::RelayBuilder::build) does.
+    /// Checks the settings, as [`RelayBuilder::build`](crate::relay::RelayBuilder::build) does.
     ///
     /// # Errors
     ///

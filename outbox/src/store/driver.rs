@@ -21,7 +21,7 @@ pub type Answering<'a> =
 
 /// A connection with an open transaction. Implement this trait to use the outbox with a driver that has no built-in support.
 ///
-/// `Via` has the same purpose as in [`Enlist`](crate::Enlist).
+/// `Via` has the same purpose as in [`Enlist`](crate::publish::Enlist).
 pub trait Driver<Via = ()>: Send {
     /// Runs one statement in the open transaction.
     ///

@@ -24,7 +24,7 @@ pub enum TableChange<'a> {
     EndTransition,
     /// Takes the tables [back to format 6](crate::Outbox::down_script).
     Down,
-    /// Creates the [inbox](crate::Inbox) table.
+    /// Creates the [inbox](crate::inbox::Inbox) table.
     Inbox,
     /// Moves the unsent rows of a hand-written outbox into the tables. Adapt the script's column names before you run it.
     TakeOver {

@@ -260,7 +260,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         let Some(after) = store.standing(id).await.context(LOOKING)? else {
             return Ok(Outcome::Gone);
         };
-        Ok(if counts.given_back > 0 {
+        Ok(if counts.released > 0 {
             Outcome::Unavailable {
                 due_in: after.due_in(),
             }

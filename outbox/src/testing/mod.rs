@@ -19,5 +19,5 @@ pub use self::{
     explore::{Difference, ExploreError, Explored, explore, explore_up_to},
     kit::{Kit, Outcome},
     recording::{Recording, Sent},
-    undelivered::{Undelivered, published, published_to, undelivered, undelivered_in},
+    undelivered::{Undelivered, undelivered, undelivered_in},
 };

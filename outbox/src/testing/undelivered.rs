@@ -9,7 +9,7 @@ use std::{
 use uuid::Uuid;
 
 use crate::{
-    Error, Message, Outbox,
+    Error, Outbox,
     error::Kind,
     event::{OwnedMessages, Stored},
     publish::{Enlist, Enlisted, Publishing, answered},
@@ -88,23 +88,6 @@ pub fn undelivered<'t, M: OwnedMessages + Send + 'static>(
     tx: &'t mut (impl Enlist + ?Sized),
 ) -> Publishing<'t, Vec<Undelivered<M>>> {
     undelivered_in(&Outbox::default(), tx)
-}
-
-/// An alias of [`undelivered`], kept for compatibility.
-#[doc(hidden)]
-pub fn published<'t, M: Message>(
-    tx: &'t mut (impl Enlist + ?Sized),
-) -> Publishing<'t, Vec<Undelivered<M>>> {
-    undelivered(tx)
-}
-
-/// An alias of [`undelivered_in`], kept for compatibility.
-#[doc(hidden)]
-pub fn published_to<'t, M: Message>(
-    outbox: &Outbox,
-    tx: &'t mut (impl Enlist + ?Sized),
-) -> Publishing<'t, Vec<Undelivered<M>>> {
-    undelivered_in(outbox, tx)
 }
 
 /// Like [`undelivered`], but reads the given outbox.

@@ -7,7 +7,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// Makes [`drain`](Self::drain), [`settle`](Self::settle) and [`explore`](super::explore()) fail with [`Error::is_config`] if they leave
     /// due messages that no relay serves. Paused topics don't count.
     ///
-    /// By default, the kit prints such messages, and returns them in [`Counts::unrouted`](crate::Counts::unrouted). If another program
+    /// By default, the kit prints such messages, and returns them in [`Counts::unrouted`](crate::relay::Counts::unrouted). If another program
     /// reads some of your topics, assert on that list instead. A kit for many outboxes cannot check this.
     ///
     /// ```no_run

@@ -51,7 +51,7 @@ async fn main() {
         "effects" => {
             let settings: Settings = serde_json::from_str(&next()).expect("settings are JSON");
             let relay = relay!(db, EFFECTS, db; lease(settings.lease), max_attempts(settings.max_attempts),
-                concurrency(settings.concurrency), window(settings.window));
+                concurrency(settings.concurrency), prefetch(settings.window));
             relay
                 .run_until(std::future::pending())
                 .await
@@ -77,10 +77,10 @@ async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Re
         .lease(settings.lease)
         .max_attempts(settings.max_attempts)
         .concurrency(settings.concurrency)
-        .window(settings.window)
+        .prefetch(settings.window)
         .backoff(millis(20), millis(50));
     let builder = match std::env::var("TABLES") {
-        Ok(tables) => builder.outboxes(tables.split(' ').map(outbox::Outboxes::table)),
+        Ok(tables) => builder.outboxes(tables.split(' ').map(outbox::relay::Outboxes::table)),
         Err(_) => builder,
     };
     let builder = match settings.listener {

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use outbox::{Delivery, HandlerError, Relay, Sink, State, handle::Committed, source::Source};
+use outbox::{Delivery, HandlerError, Relay, State, handle::Committed, sink::Sink, source::Source};
 use serde::{Deserialize, Serialize};
 
 use super::LEASE;

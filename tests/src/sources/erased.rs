@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use outbox::{
-    Outgoing, Sink,
-    sink::SendsBytes,
+    sink::{Outgoing, SendsBytes, Sink},
     source::{Gap, Options, Reader, Record, Source, SourceError, Start},
 };
 

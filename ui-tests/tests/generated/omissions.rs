@@ -7,7 +7,7 @@ use outbox_ui_cases::{Target, cases};
 const HERE: &str = "[package.metadata.outbox]\nreaders = 'here'";
 const ELSEWHERE: &str = "\u{feff}[package]\r\nmetadata.outbox = { readers = \"elsewhere\" }\r\n";
 
-const SINK: &str = "#[derive(Clone)] pub struct Bus; impl outbox::Sink for Bus { async fn deliver(&self, _: Vec<outbox::Outgoing>) {} }";
+const SINK: &str = "#[derive(Clone)] pub struct Bus; impl outbox::sink::Sink for Bus { async fn deliver(&self, _: Vec<outbox::sink::Outgoing>) {} }";
 
 /// Each declares `Taken`. With it come the messages that need a reader, and those that a reader of `Taken` leaves unread.
 const TYPES: &[(&str, &[&str], &[&str])] = &[

@@ -183,7 +183,7 @@ pub(crate) async fn drain(
     let handled = Arc::new(AtomicU64::new(0));
     let mut relay = Relay::builder(&pool, router).state(Arc::clone(&handled));
     if let Some(window) = settings.window {
-        relay = relay.window(window);
+        relay = relay.prefetch(window);
     }
     let relay = relay.build().await?;
     let watch = Stopwatch::start();
@@ -207,7 +207,7 @@ pub(crate) async fn rates<M: Publish + 'static>(
     let pool = PgPool::connect(&job.url).await?;
     let mut relay = Relay::builder(&pool, router);
     if let Some(window) = settings.window {
-        relay = relay.window(window);
+        relay = relay.prefetch(window);
     }
     relay = match settings.max_delay {
         // Like the loop that polls, it needs no notifications.

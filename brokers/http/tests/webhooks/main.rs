@@ -28,7 +28,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use outbox::{Counts, Health};
+use outbox::relay::{Counts, Health};
 use outbox_http::{Http, HttpBuilder};
 use outbox_tests::{
     Db, Gate, Proxy, eventually,
@@ -177,11 +177,11 @@ async fn a_redirect_is_not_followed() {
     publish(&db, 5).await;
     let counts = drained(&db, &to(&url).build().expect("a sink")).await;
     assert_eq!(
-        (counts.delivered, counts.retried, counts.dead),
+        (counts.delivered, counts.failed, counts.dead),
         (0, 0, 0),
         "{counts:?}"
     );
-    assert!(counts.given_back > 0, "{counts:?}");
+    assert!(counts.released > 0, "{counts:?}");
     assert!(stolen.lock().expect("not poisoned").is_empty());
     db.remove().await;
 }
@@ -283,7 +283,7 @@ async fn no_message_is_lost_while_the_receiver_is_down() {
     proxy.admit();
     let counts = ends(&db, relay, MANY, 0).await;
     // A message uses up an attempt if its connection was cut while other requests got responses.
-    assert!(counts.retried < 100, "{counts:?}");
+    assert!(counts.failed < 100, "{counts:?}");
     assert_eq!(distinct(&requests), MANY);
     db.remove().await;
 }

@@ -12,7 +12,7 @@ use axum::{
     http::{StatusCode, header::RETRY_AFTER},
     response::IntoResponse as _,
 };
-use outbox::Counts;
+use outbox::relay::Counts;
 use outbox_http::{Http, HttpBuilder, StatusAction};
 use outbox_tests::{
     Db,
@@ -42,12 +42,12 @@ async fn action(
     db.execute("DELETE FROM outbox").await;
     let Counts {
         delivered,
-        retried,
-        given_back,
+        failed,
+        released,
         dead,
         ..
     } = counts;
-    match [delivered, retried, given_back, dead] {
+    match [delivered, failed, released, dead] {
         [2, 0, 0, 0] => StatusAction::Delivered,
         [0, 2, 0, 0] => StatusAction::Retry,
         // The first request, and a trial with each message.
@@ -205,7 +205,7 @@ async fn retry_after_delays_one_message_only_if_a_throttling_status_means_retry(
         let (builder, _) = busy_at_first(status, retry_after).await;
         let http = builder.on_status(429, StatusAction::Retry).build();
         publish(&db, 1).await;
-        assert_eq!(drained(&db, &http.expect("a sink")).await.retried, 1);
+        assert_eq!(drained(&db, &http.expect("a sink")).await.failed, 1);
         let due_later = format!("available_at > {}", db.ahead(secs(300)));
         assert_eq!(
             db.count(&due_later).await,

@@ -327,7 +327,7 @@ async fn a_message_is_handled_after_its_timestamp_has_become_stale() {
     eventually(LONG, || request(accepted), |status| *status == 401).await;
     eventually(
         LONG,
-        async || relay.counts().retried,
+        async || relay.counts().failed,
         |retried| *retried == 1,
     )
     .await;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use outbox::{
-    Sink as _,
+    sink::Sink as _,
     source::{Location, Options, Reader as _},
 };
 use outbox_kafka::{Kafka, KafkaReader, KafkaSource};

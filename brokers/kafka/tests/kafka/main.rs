@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use outbox::Sink as _;
+use outbox::sink::Sink as _;
 use outbox_kafka::Kafka;
 use outbox_tests::{
     Db, Proxy,
@@ -580,7 +580,7 @@ async fn the_sink_waits_when_the_client_queue_is_full() {
     let relay = relay!(db, ROUTER, Kafka::new(config).expect("a sink"); max_attempts(1));
     db.publish_all(&Task::numbered(500)).await;
     let counts = ends(&db, relay.spawn(), 500, 0).await;
-    assert_eq!(counts.given_back, 0, "{counts:?}");
+    assert_eq!(counts.released, 0, "{counts:?}");
     db.remove().await;
 }
 

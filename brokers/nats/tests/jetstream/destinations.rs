@@ -1,7 +1,7 @@
 //! An ordered event enum must have one destination.
 
 use async_nats::jetstream::stream::Config;
-use outbox::Sink as _;
+use outbox::sink::Sink as _;
 use outbox_nats::Nats;
 use outbox_tests::{Db, try_relay};
 

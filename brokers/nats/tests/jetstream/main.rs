@@ -11,7 +11,7 @@ use async_nats::jetstream::{
     stream::{Config, DiscardPolicy},
 };
 use futures_util::StreamExt as _;
-use outbox::Sink as _;
+use outbox::sink::Sink as _;
 use outbox_nats::Nats;
 use outbox_tests::{
     Db, Proxy, eventually,

@@ -23,7 +23,7 @@ use lapin::{
     options::{BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions},
     types::{AMQPValue, FieldTable},
 };
-use outbox::{Outgoing, Sink};
+use outbox::sink::{Outgoing, Sink};
 use outbox_rabbitmq::RabbitMq;
 use outbox_tests::{
     Db, Proxy, eventually,

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use lapin::types::{AMQPValue, FieldTable};
-use outbox::RelayHandle;
+use outbox::relay::RelayHandle;
 use outbox_rabbitmq::RabbitMq;
 use outbox_tests::{
     Db, Proxy, eventually,

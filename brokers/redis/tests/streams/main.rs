@@ -8,7 +8,7 @@ use std::{
     process::Command,
 };
 
-use outbox::{RelayHandle, Sink as _};
+use outbox::{relay::RelayHandle, sink::Sink as _};
 use outbox_redis::Redis;
 use outbox_tests::{
     Db, Proxy, eventually,
@@ -449,7 +449,7 @@ async fn no_message_is_lost_when_a_lease_expires_while_the_server_is_slow() {
     transaction.rollback().await;
     server.says::<()>("CLIENT UNPAUSE").await;
     let counts = ends(&db, relay, 20, 0).await;
-    assert_eq!(counts.retried, 0, "{counts:?}");
+    assert_eq!(counts.failed, 0, "{counts:?}");
     let stored = server.stored().await;
     assert_eq!((stored.len(), distinct(&stored)), (40, 20));
     db.remove().await;

@@ -6,7 +6,7 @@ mod trouble;
 use std::collections::HashSet;
 
 use aws_sdk_sqs::types::{Message, QueueAttributeName};
-use outbox::Sink as _;
+use outbox::sink::Sink as _;
 use outbox_sns::{Sns, Sqs};
 use outbox_tests::{
     Db, Proxy, eventually,
@@ -272,7 +272,7 @@ async fn an_outage_costs_no_attempt() {
     unavailable(&relay, "").await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
-        (counts.delivered, counts.dead, counts.retried),
+        (counts.delivered, counts.dead, counts.failed),
         (0, 0, 0),
         "{counts:?}"
     );
@@ -396,7 +396,7 @@ async fn each_entry_of_a_partially_failed_call_gets_its_own_outcome() {
     // In each service's first call of five messages, one is accepted, one is rejected permanently and one is throttled. The other
     // two are retried: one failed, and one is missing from the response.
     let counts = ends(&db, relay, 48, 2).await;
-    assert_eq!(counts.retried, 4, "{counts:?}");
+    assert_eq!(counts.failed, 4, "{counts:?}");
     db.remove().await;
 }
 

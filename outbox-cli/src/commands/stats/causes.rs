@@ -62,12 +62,12 @@ fn describe(topic: &TopicStatus<'_>, problem: Problem) -> Vec<Vec<String>> {
             })
         }),
         Problem::Blocked => by_version(topic, |route| {
-            let keys = counted(route.held_up, "key");
+            let keys = counted(route.blocked_keys, "key");
             let cause = match route.postponed {
                 0 => "failed",
                 _ => "failed or postponed",
             };
-            (route.held_up > 0).then(|| format!("{keys} blocked by a {cause} message"))
+            (route.blocked_keys > 0).then(|| format!("{keys} blocked by a {cause} message"))
         }),
         Problem::Failing => by_version(topic, |route| {
             let since = route.failing_since.map(ago).unwrap_or_default();
@@ -176,7 +176,7 @@ pub(super) fn hints(stats: &Stats) -> Vec<Hint> {
             suggest(text, Some(format!("resume {topic}")));
         }
     }
-    for (name, topic) in topics(|route| route.held_up > 0) {
+    for (name, topic) in topics(|route| route.blocked_keys > 0) {
         suggest(
             format!("to see the blocked keys of {name}:"),
             Some(format!("keys {topic}")),

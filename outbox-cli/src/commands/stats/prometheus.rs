@@ -85,7 +85,7 @@ pub(super) fn text(stats: &Stats) -> String {
         stats,
         "outbox_held_up_keys",
         "number of keys of ordered topics that are blocked by a failed message",
-        |route| route.held_up,
+        |route| route.blocked_keys,
     );
     page.of_routes(
         stats,

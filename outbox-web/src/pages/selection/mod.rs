@@ -205,7 +205,7 @@ impl Selection {
             let story = find(&self.stories, id)?;
             let is_blocked = matches!(
                 story.standing,
-                Standing::HeldUp { .. } | Standing::WaitingInGroup { .. }
+                Standing::Blocked { .. } | Standing::WaitingInGroup { .. }
             );
             Some((is_blocked, story.due_at, story.message_id))
         });

@@ -69,7 +69,7 @@ impl Story {
             (_, Redrive | Discard) => Some(Obstacle::NotDead),
             (Standing::Running { .. }, _) => Some(Obstacle::Running),
             (Standing::Abandoned { .. }, _) => Some(Obstacle::Abandoned),
-            (Standing::HeldUp { .. } | Standing::WaitingInGroup { .. }, RunNow) => {
+            (Standing::Blocked { .. } | Standing::WaitingInGroup { .. }, RunNow) => {
                 Some(Obstacle::Blocked)
             }
             (_, RunNow) => self.timing_obstacle,

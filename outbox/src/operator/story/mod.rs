@@ -317,7 +317,7 @@ impl Story {
             // The message has failed, and its retry is due, running or stopped.
             _ if self.attempts > 0 && !self.errors.is_empty() => 1,
             Standing::Abandoned { .. }
-            | Standing::HeldUp { .. }
+            | Standing::Blocked { .. }
             | Standing::WaitingInGroup { .. }
             | Standing::Paused { .. }
             | Standing::Unavailable { .. }

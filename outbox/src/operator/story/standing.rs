@@ -55,7 +55,7 @@ pub enum Standing {
     /// is `ordered` too.
     Unrouted,
     /// The topic is ordered, and the message is blocked by an earlier message of its key that failed or is postponed.
-    HeldUp {
+    Blocked {
         /// The id of the message that failed.
         by: Uuid,
         /// Whether the failed message is a dead letter, which needs an operator's action.
@@ -87,7 +87,7 @@ pub enum Standing {
         at: SystemTime,
     },
     /// The message was delivered. Its contents are gone, and its id and dedup key are remembered for its
-    /// [dedup window](crate::Publication::dedup_window).
+    /// [dedup window](crate::publish::Publication::dedup_window).
     Remembered {
         /// When the window ends.
         until: SystemTime,
@@ -131,13 +131,13 @@ impl fmt::Display for Standing {
                 reason: Some(reason),
             } => write!(f, "its topic is paused: {reason}"),
             Self::Unrouted => f.write_str("unrouted: no live relay serves its topic and version"),
-            Self::HeldUp { by, is_dead: false } => {
+            Self::Blocked { by, is_dead: false } => {
                 write!(
                     f,
                     "blocked by message {by}, which has the same key and will be retried"
                 )
             }
-            Self::HeldUp { by, is_dead: true } => {
+            Self::Blocked { by, is_dead: true } => {
                 write!(
                     f,
                     "blocked by message {by}, which has the same key and is a dead letter"
@@ -220,7 +220,7 @@ impl<'s> Around<'s> {
                     row.route.lane.is_some() && matches!(waiting, Standing::Due { .. });
                 let key = is_due_in_lane.then(|| LaneKey::of(row.key.as_deref()));
                 match row.route.blocked_key.or(key) {
-                    Some(key) => self.held_up(row, key).await?.unwrap_or(waiting),
+                    Some(key) => self.blocked_keys(row, key).await?.unwrap_or(waiting),
                     None => waiting,
                 }
             }
@@ -228,7 +228,11 @@ impl<'s> Around<'s> {
     }
 
     /// The status of a message whose key may be blocked. Every message of a blocked key waits for the first one in the key's queue.
-    async fn held_up(&mut self, row: &MessageRow, key: LaneKey) -> Result<Option<Standing>, Error> {
+    async fn blocked_keys(
+        &mut self,
+        row: &MessageRow,
+        key: LaneKey,
+    ) -> Result<Option<Standing>, Error> {
         let first = self.first_in((row.route.queue.clone(), key)).await?;
         if first.is_some_and(|first| !first.is_dead)
             && let Some(earlier) = self.predecessor_of(row).await?
@@ -242,7 +246,7 @@ impl<'s> Around<'s> {
             }));
         }
         let first = first.filter(|first| first.id != row.id);
-        Ok(first.map(|first| Standing::HeldUp {
+        Ok(first.map(|first| Standing::Blocked {
             by: first.id,
             is_dead: first.is_dead,
         }))

@@ -39,7 +39,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Sets how long [`build`](Self::build) waits for sinks to [check](crate::Sink::check) their destinations, from 1 ms to 30
+    /// Sets how long [`build`](Self::build) waits for sinks to [check](crate::sink::Sink::check) their destinations, from 1 ms to 30
     /// days. Default: 5 s, or the [`store_timeout`](Self::store_timeout) if that is shorter.
     ///
     /// All checks run concurrently. If a check does not finish in time, the relay logs a warning and starts anyway. If that

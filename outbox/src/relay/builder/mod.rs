@@ -19,7 +19,7 @@ use self::{
 };
 use super::{
     Relay,
-    status::dead_letter_hook::{Died, OnDeadLetter},
+    status::dead_letter_hook::{DeadLettered, OnDeadLetter},
     support::error_text::ErrorTexts,
 };
 use crate::{
@@ -173,7 +173,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Sets a name by which [`LiveRelay::is_named`](crate::LiveRelay::is_named) identifies this relay among the running ones.
+    /// Sets a name by which [`LiveRelay::is_named`](crate::operator::LiveRelay::is_named) identifies this relay among the running ones.
     /// Default: none.
     ///
     /// ```no_run
@@ -377,12 +377,6 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// An alias of [`prefetch`](Self::prefetch), kept for compatibility.
-    #[doc(hidden)]
-    pub fn window(self, rows: usize) -> Self {
-        self.prefetch(rows)
-    }
-
     /// Sets whether delivered messages stay in the table, in the `delivered` state, until you [purge](Outbox::purge) them.
     /// Default: false, which deletes them on delivery.
     ///
@@ -488,7 +482,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn on_dead_letter(mut self, tell: impl Fn(&Died) + Send + Sync + 'static) -> Self {
+    pub fn on_dead_letter(mut self, tell: impl Fn(&DeadLettered) + Send + Sync + 'static) -> Self {
         self.on_dead_letter = Some(OnDeadLetter::new(tell));
         self
     }

@@ -17,7 +17,7 @@ use crate::{
             tally::Tallies,
             wake::Wake,
         },
-        status::{counts::add, dead_letter_hook::Died, failing::Attempt},
+        status::{counts::add, dead_letter_hook::DeadLettered, failing::Attempt},
         support::{dropped, log_limit::LogLimiter},
     },
     store::{AttemptEnd, AttemptFailure, Settlement, Verdict},
@@ -135,7 +135,7 @@ impl Reporter {
             }
             Verdict::Postpone { delay, .. } => {
                 self.wake.retry_in(*delay);
-                &counters.given_back
+                &counters.released
             }
             Verdict::PostponedByHandler {
                 key, delay, text, ..
@@ -160,14 +160,14 @@ impl Reporter {
             Verdict::Behind { .. } if settlement.waits_in_group => return,
             Verdict::Behind { delay: Some(_), .. } => {
                 self.wake.lanes.look();
-                &counters.given_back
+                &counters.released
             }
             Verdict::Release { .. } if settlement.key.is_none() => {
                 // The row is behind the watermark.
                 self.wake.claims.look();
-                &counters.given_back
+                &counters.released
             }
-            Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
+            Verdict::Release { .. } | Verdict::Behind { .. } => &counters.released,
         };
         add(counter, 1);
     }
@@ -255,7 +255,7 @@ impl Reporter {
             tracing::debug!(%id, topic, handler, attempt, error, outbox, "dead letter");
         }
         if let Some(hook) = &self.run.setup.on_dead_letter {
-            hook.tell(&Died {
+            hook.tell(&DeadLettered {
                 id,
                 topic,
                 reason: error.to_owned(),

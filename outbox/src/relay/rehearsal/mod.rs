@@ -59,13 +59,13 @@ impl Rehearsal {
         self
     }
 
-    /// Accepts messages with tenants for this topic. Call it if your relay calls [`RelayBuilder::tenants`](crate::RelayBuilder::tenants).
+    /// Accepts messages with tenants for this topic. Call it if your relay calls [`RelayBuilder::tenants`](crate::relay::RelayBuilder::tenants).
     pub fn tenants(mut self, topic: impl Into<String>) -> Self {
         self.tenants.push(topic.into());
         self
     }
 
-    /// Masks each reason before it enters the report, like [`RelayBuilder::error_text`](crate::RelayBuilder::error_text). Use it if
+    /// Masks each reason before it enters the report, like [`RelayBuilder::error_text`](crate::relay::RelayBuilder::error_text). Use it if
     /// your own `Deserialize`, validation or `encode` functions quote values in their errors.
     pub fn error_text(mut self, mask: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
         self.error_texts = ErrorTexts::masked_by(mask);

@@ -69,7 +69,7 @@ fn relays_keep_within_their_budget_in_bytes() {
             fleet.is_empty()
         });
         let counts = fleet.processes[0].run.context.counters.read();
-        assert_eq!(counts.given_back, 0, "{topics:?}");
+        assert_eq!(counts.released, 0, "{topics:?}");
     });
 }
 

@@ -98,7 +98,7 @@ impl RunContext {
     /// Whether the drain has released or postponed any row, or has an outage. It may then end only after a step that began with no row
     /// in flight, because such a row can be released after the probe, or can occupy the room that a trial needs.
     pub(crate) fn has_released(&self) -> bool {
-        self.counters.given_back.load(Ordering::Relaxed) > 0 || self.has_outage()
+        self.counters.released.load(Ordering::Relaxed) > 0 || self.has_outage()
     }
 
     pub(crate) fn has_outage(&self) -> bool {

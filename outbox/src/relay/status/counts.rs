@@ -22,9 +22,6 @@ pub struct Counts {
     pub delivered: u64,
     /// Failed attempts that will be retried.
     pub failed: u64,
-    /// An alias of `failed`, kept for compatibility. It always has the same value.
-    #[doc(hidden)]
-    pub retried: u64,
     /// Calls in which a handler [postponed](crate::HandlerError::postpone) its message.
     pub postponed: u64,
     /// Messages dead-lettered.
@@ -34,14 +31,13 @@ pub struct Counts {
     pub expired: u64,
     /// Messages released without counting an attempt, because they could not start in time or before a shutdown, or because their
     /// handler's dependency was [unavailable](crate::HandlerError::unavailable).
-    #[doc(alias = "released")]
-    pub given_back: u64,
+    pub released: u64,
     /// Messages whose outcome was not recorded, because their lease expired or another relay reclaimed them.
     pub lease_lost: u64,
     /// Handler panics. Each one also counts as a failed attempt.
     pub panicked: u64,
     /// Due messages that a [drain](crate::Relay::drain) has left in its topics, apart from paused ones. They are counted only if the drain
-    /// met a failure, an outage or a blocked key, and up to the [limit](crate::Stats::limit) of the statistics. The test kit does not count them.
+    /// met a failure, an outage or a blocked key, and up to the [limit](crate::operator::Stats::limit) of the statistics. The test kit does not count them.
     pub remaining: u64,
     /// Messages that failed or were released in a [drain](crate::Relay::drain), and that it did not finish later. That includes a claimed
     /// message that waits for another topic of its order group. Each one counts once, and may also count in `remaining`. The test kit
@@ -59,11 +55,10 @@ impl PartialEq for Counts {
                 claimed,
                 delivered,
                 failed,
-                retried,
                 postponed,
                 dead,
                 expired,
-                given_back,
+                released,
                 lease_lost,
                 panicked,
                 remaining,
@@ -71,8 +66,8 @@ impl PartialEq for Counts {
                 unrouted: _,
             } = *counts;
             [
-                claimed, delivered, failed, retried, postponed, dead, expired, given_back,
-                lease_lost, panicked, remaining, unfinished,
+                claimed, delivered, failed, postponed, dead, expired, released, lease_lost,
+                panicked, remaining, unfinished,
             ]
         };
         numbers(self) == numbers(other)
@@ -85,11 +80,10 @@ impl Counts {
         self.claimed += other.claimed;
         self.delivered += other.delivered;
         self.failed += other.failed;
-        self.retried += other.retried;
         self.postponed += other.postponed;
         self.dead += other.dead;
         self.expired += other.expired;
-        self.given_back += other.given_back;
+        self.released += other.released;
         self.lease_lost += other.lease_lost;
         self.panicked += other.panicked;
     }
@@ -103,7 +97,7 @@ pub(in crate::relay) struct Counters {
     pub(in crate::relay) postponed: AtomicU64,
     pub(in crate::relay) dead: AtomicU64,
     pub(in crate::relay) expired: AtomicU64,
-    pub(in crate::relay) given_back: AtomicU64,
+    pub(in crate::relay) released: AtomicU64,
     pub(in crate::relay) lease_lost: AtomicU64,
     pub(in crate::relay) panicked: AtomicU64,
     pub(in crate::relay) remaining: AtomicU64,
@@ -121,11 +115,10 @@ impl Counters {
             claimed: read(&self.claimed),
             delivered: read(&self.delivered),
             failed: read(&self.failed),
-            retried: read(&self.failed),
             postponed: read(&self.postponed),
             dead: read(&self.dead),
             expired: read(&self.expired),
-            given_back: read(&self.given_back),
+            released: read(&self.released),
             lease_lost: read(&self.lease_lost),
             panicked: read(&self.panicked),
             remaining: read(&self.remaining),

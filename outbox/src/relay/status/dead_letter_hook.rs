@@ -11,11 +11,10 @@ use uuid::Uuid;
 use crate::handler::origin::Origin;
 
 /// A message that this relay has just dead-lettered; see
-/// [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter).
+/// [`RelayBuilder::on_dead_letter`](crate::relay::RelayBuilder::on_dead_letter).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(alias = "DeadLettered")]
-pub struct Died {
+pub struct DeadLettered {
     /// The message's id.
     pub id: Uuid,
     /// The message's topic.
@@ -28,16 +27,16 @@ pub struct Died {
 
 /// The application's callback.
 #[derive(Clone)]
-pub(in crate::relay) struct OnDeadLetter(Arc<dyn Fn(&Died) + Send + Sync>);
+pub(in crate::relay) struct OnDeadLetter(Arc<dyn Fn(&DeadLettered) + Send + Sync>);
 
 impl OnDeadLetter {
-    pub(in crate::relay) fn new(tell: impl Fn(&Died) + Send + Sync + 'static) -> Self {
+    pub(in crate::relay) fn new(tell: impl Fn(&DeadLettered) + Send + Sync + 'static) -> Self {
         Self(Arc::new(tell))
     }
 
-    pub(in crate::relay) fn tell(&self, died: &Died) {
+    pub(in crate::relay) fn tell(&self, died: &DeadLettered) {
         if catch_unwind(AssertUnwindSafe(|| (self.0)(died))).is_err() {
-            let Died { id, topic, .. } = died;
+            let DeadLettered { id, topic, .. } = died;
             tracing::error!(%id, topic, "the function given to `on_dead_letter` panicked");
         }
     }

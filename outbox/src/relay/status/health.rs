@@ -23,7 +23,7 @@ pub enum Health {
     /// A relay is also degraded if its type for a topic lacks `ordered`, and no running relay serves the topic's
     /// [ordered](crate::docs::order) messages; if one of its lanes waits for a version that it does not read; and while it has stepped
     /// back from a topic that other relays deliver better.
-    Degraded(Vec<Trouble>),
+    Degraded(Vec<Degradation>),
     /// The relay has not been started, or has stopped.
     Stopped,
 }
@@ -31,8 +31,7 @@ pub enum Health {
 /// A failing operation of a degraded relay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(alias = "Degradation")]
-pub struct Trouble {
+pub struct Degradation {
     /// The operation, such as `claiming messages`.
     pub doing: String,
     /// The last error.
@@ -41,7 +40,7 @@ pub struct Trouble {
     pub since: SystemTime,
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for Degradation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} fails: {}", self.doing, self.why)
     }
@@ -116,7 +115,7 @@ impl Operation {
     }
 }
 
-/// These texts are the values of `Trouble::doing`, which programs compare and the `/health` route returns. They must not change.
+/// These texts are the values of `Degradation::doing`, which programs compare and the `/health` route returns. They must not change.
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -178,7 +177,7 @@ pub(in crate::relay) struct HealthState {
     runs: AtomicUsize,
     /// Whether a heartbeat or a survey has succeeded since the relay was started.
     has_connected: AtomicBool,
-    troubles: Mutex<BTreeMap<Operation, Trouble>>,
+    troubles: Mutex<BTreeMap<Operation, Degradation>>,
     /// The number of entries in `troubles`. Successes are frequent and rarely remove one, so they check this before taking the lock.
     open: AtomicUsize,
     /// Handler failures are tracked separately, because they do not degrade the relay.
@@ -225,7 +224,7 @@ impl HealthState {
                     Some(trouble) => trouble.why = why,
                     None => {
                         tracing::warn!("{operation} failed, retrying: {why}");
-                        let trouble = Trouble {
+                        let trouble = Degradation {
                             doing: operation.to_string(),
                             why,
                             since: SystemTime::now(),
@@ -295,7 +294,7 @@ impl HealthState {
         Running(Arc::clone(self))
     }
 
-    fn troubles(&self) -> std::sync::MutexGuard<'_, BTreeMap<Operation, Trouble>> {
+    fn troubles(&self) -> std::sync::MutexGuard<'_, BTreeMap<Operation, Degradation>> {
         self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,7 +15,7 @@ pub struct Endpoint {
     pub subscriber: Option<String>,
     /// The name of the source, of the handler's function, or of the sink.
     pub name: String,
-    /// Why a source currently receives nothing. For the other roles, see [`LiveRelay::unavailable`](crate::LiveRelay::unavailable).
+    /// Why a source currently receives nothing. For the other roles, see [`LiveRelay::unavailable`](crate::operator::LiveRelay::unavailable).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

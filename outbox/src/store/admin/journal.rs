@@ -175,7 +175,7 @@ pub(crate) struct JournalPage {
     pub(crate) omits_payloads: bool,
 }
 
-/// The record of one operator action. Returned by [`Journal::list`](crate::Journal::list).
+/// The record of one operator action. Returned by [`Journal::list`](crate::operator::Journal::list).
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JournalEntry {

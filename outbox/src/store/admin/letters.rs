@@ -63,7 +63,7 @@ impl DeadLetter {
 }
 
 /// A group of dead letters with the same topic, whose last errors differ at most in ids. Returned by
-/// [`DeadLetters::reasons`](crate::DeadLetters::reasons).
+/// [`DeadLetters::reasons`](crate::operator::DeadLetters::reasons).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadReason {
@@ -149,7 +149,7 @@ impl Failure {
     }
 }
 
-/// A dead letter with its payload and headers. Returned by [`DeadLetters::inspect`](crate::DeadLetters::inspect).
+/// A dead letter with its payload and headers. Returned by [`DeadLetters::inspect`](crate::operator::DeadLetters::inspect).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Inspected {
@@ -193,7 +193,7 @@ pub(super) fn read_headers(json: Option<&str>) -> (BTreeMap<String, String>, Vec
 }
 
 /// The record of a dead letter that an operator discarded. Returned by
-/// [`DeadLetters::discarded`](crate::DeadLetters::discarded).
+/// [`DeadLetters::discarded`](crate::operator::DeadLetters::discarded).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Discarded {

@@ -252,7 +252,7 @@ pub struct LiveRelay {
     pub unavailable: Vec<Unavailable>,
     /// The name of the machine or container, if the relay could determine it.
     pub host: Option<String>,
-    /// The relay's [build](crate::RelayBuilder::build_id).
+    /// The relay's [build](crate::relay::RelayBuilder::build_id).
     pub build: Option<String>,
     /// The relay's sources, handlers and destinations, sorted by topic.
     pub endpoints: Vec<Endpoint>,
@@ -267,7 +267,7 @@ pub struct LiveRelay {
 }
 
 impl LiveRelay {
-    /// Returns true if the relay has this [name](crate::RelayBuilder::name).
+    /// Returns true if the relay has this [name](crate::relay::RelayBuilder::name).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -281,7 +281,7 @@ impl LiveRelay {
         self.name.as_deref() == Some(name)
     }
 
-    /// The relay's [name](crate::RelayBuilder::name), if it has one.
+    /// The relay's [name](crate::relay::RelayBuilder::name), if it has one.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
@@ -340,9 +340,9 @@ impl LiveRelay {
 pub struct RunningBuild {
     /// The same id as [`LiveRelay::id`].
     pub id: Uuid,
-    /// The relay's [name](crate::RelayBuilder::name).
+    /// The relay's [name](crate::relay::RelayBuilder::name).
     pub name: Option<String>,
-    /// The relay's [service file](crate::RelayBuilder::service_file), exactly as it was given.
+    /// The relay's [service file](crate::relay::RelayBuilder::service_file), exactly as it was given.
     pub service_file: Option<String>,
     /// The versions that the relay serves, sorted by topic, subscriber and version.
     pub routes: Vec<ServedVersion>,

@@ -128,7 +128,7 @@ impl Admin {
 
     /// Makes all messages that wait for a retry due now.
     pub(crate) async fn end_backoffs(&self) -> Result<(), sqlx::Error> {
-        for name in ["end_backoffs", "end_held_up"] {
+        for name in ["end_backoffs", "end_blocked"] {
             self.executor(Access::Write)
                 .await?
                 .only(SQL.statement(name))

@@ -292,6 +292,6 @@ fn read<T: serde::de::DeserializeOwned>(answer: &str) -> Result<T, Error> {
 
 fn unreadable() -> Error {
     Error::config(
-        "the driver returned an unexpected result; it must return the text of each row's `answer` column, see `outbox::Driver`",
+        "the driver returned an unexpected result; it must return the text of each row's `answer` column, see `outbox::driver::Driver`",
     )
 }

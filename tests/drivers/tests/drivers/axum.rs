@@ -9,7 +9,7 @@ use std::{
 use axum::{
     Extension, Router, body::Bytes, http::StatusCode, middleware::from_fn_with_state, routing::post,
 };
-use outbox::{Idempotency, Inbox, RequestTransaction, idempotent};
+use outbox::inbox::{Idempotency, Inbox, RequestTransaction, idempotent};
 use outbox_tests::{Db, recorder::Task};
 use sqlx::Postgres;
 

@@ -4,7 +4,7 @@ use diesel::{
     Connection as _, MariadbConnection, MysqlConnection, PgConnection, SqliteConnection,
     connection::SimpleConnection as _, result::Error as Refused,
 };
-use outbox::{Error, Publish as _, blocking};
+use outbox::{Error, Publish as _, publish::blocking};
 use outbox_tests::{Db, recorder::Task};
 
 use crate::story::{PAY, prepare, rows, story};

@@ -15,7 +15,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse as _, Response},
     routing::post,
 };
-use outbox::{Idempotency, Inbox, RequestTransaction, Requested, Rollback, idempotent};
+use outbox::inbox::{Idempotency, Inbox, RequestTransaction, Requested, Rollback, idempotent};
 use outbox_tests::{Db, each, on_every_database, recorder::Task};
 use tokio::task::JoinSet;
 

@@ -5,7 +5,7 @@ use outbox_tests::{Db, eventually, wait::LONG};
 /// What a driver could break on its way.
 pub(crate) const TEXT: &str = "it's \\ \"quoted\",\n ü 🐚 $1 ? ?1 :a %s {}";
 
-pub(crate) static INBOX: outbox::Inbox = outbox::Inbox::new("story");
+pub(crate) static INBOX: outbox::inbox::Inbox = outbox::inbox::Inbox::new("story");
 
 /// The application's own statement.
 pub(crate) const PAY: &str = "INSERT INTO payments VALUES ('paid')";
@@ -31,7 +31,7 @@ macro_rules! story {
     ($db:expr, $in_tx:ident, $ask:ident) => {{
         use std::time::Duration;
 
-        use outbox::{Cancellation, Fate, HandlerError, MessageState, Outbox, Rescheduling, testing};
+        use outbox::{HandlerError, Outbox, operator::{Cancellation, MessageState, Rescheduling}, publish::Fate, testing};
         use outbox_tests::{
             Call, each,
             recorder::{Recorder, TASKS, Task},
@@ -70,8 +70,8 @@ macro_rules! story {
             let third = $ask!(tx, |tx| keyed.publication().dedup_key("replaced").replace(tx));
             let id = third.expect("publishes").id();
             let replaced = $ask!(tx, |tx| task.publication().dedup_key("replaced").replace(tx));
-            assert_eq!(replaced.expect("replaces"), outbox::Replacement::Replaced { id });
-            let seen = $ask!(enlisted tx, |tx| testing::published::<Task>(tx)).expect("reads");
+            assert_eq!(replaced.expect("replaces"), outbox::publish::Replacement::Replaced { id });
+            let seen = $ask!(enlisted tx, |tx| testing::undelivered::<Task>(tx)).expect("reads");
             assert_eq!((seen[2].id, &*seen[2].name), (id, TEXT));
             $ask!(tx, |tx| outbox.cancel(id, tx)).expect("cancels");
 
@@ -83,7 +83,7 @@ macro_rules! story {
             // The test kit sees them, and what waits can be changed.
             let put_off = $ask!(tx, |tx| outbox.reschedule(first.id, AN_HOUR, tx));
             assert_eq!(put_off.expect("reschedules"), Rescheduling::Rescheduled);
-            let seen = $ask!(enlisted tx, |tx| testing::published::<Task>(tx)).expect("reads");
+            let seen = $ask!(enlisted tx, |tx| testing::undelivered::<Task>(tx)).expect("reads");
             let names: Vec<_> = seen.iter().map(|task| &*task.name).collect();
             assert_eq!(names, [TEXT, "keyed", "task", "task", "task"]);
             assert_eq!((seen[1].dedup_key.as_deref(), seen[1].key.as_deref()), (Some(TEXT), Some("keyed")));
@@ -149,7 +149,7 @@ macro_rules! story {
         done.send(()).expect("it still runs");
         is_delivered(&db).await;
         let counts = settling.shutdown().await.expect("stops");
-        assert_eq!((counts.delivered, counts.retried), (1, 0), "{counts:?}");
+        assert_eq!((counts.delivered, counts.failed), (1, 0), "{counts:?}");
         let names: Vec<_> = recorder.calls().into_iter().map(|call| call.name).collect();
         assert_eq!((names.len(), &*names[4]), (5, TEXT));
         assert_eq!(names.iter().filter(|name| *name == TEXT).count(), 2);
@@ -165,7 +165,7 @@ macro_rules! ask {
         $call.await
     }};
     (enlisted $tx:ident, |$enlisted:ident| $call:expr) => {{
-        use outbox::Enlist as _;
+        use outbox::publish::Enlist as _;
         let mut enlisted = $tx.enlist().expect("a transaction is open");
         let $enlisted = &mut enlisted;
         $call.await

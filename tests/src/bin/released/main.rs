@@ -11,7 +11,11 @@ use std::{
     time::Duration,
 };
 
-use outbox::{Error, MessageRef, Relay, RelayHandle, Retention, State};
+use outbox::{
+    Error, Relay, State,
+    operator::MessageRef,
+    relay::{RelayHandle, Retention},
+};
 use outbox_tests::{Db, each};
 
 #[outbox::message(topic = "lab.task")]
@@ -71,7 +75,7 @@ async fn relay(db: &Db, kind: &str, started: Started) -> Result<RelayHandle, Err
         .poll_interval(Duration::from_millis(poll_interval))
         .lease(Duration::from_secs(4))
         .concurrency(2)
-        .window(16);
+        .prefetch(16);
     if kind == "listening" && matches!(db, Db::Postgres(_)) {
         let url = db.url();
         builder = builder.listener(url.as_str());

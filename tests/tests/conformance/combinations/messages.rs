@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use outbox::{Delivery, HandlerError, Publication, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, publish::Publication};
 
 /// A handler's subscriber name, which is empty for the unnamed handler.
 pub(super) type Reader = &'static str;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use outbox::Cancellation;
+use outbox::operator::Cancellation;
 
 use super::messages::{Deliveries, Reader, add, order_of, reads};
 

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{Outbox, Retention, Standing, testing::Kit};
+use outbox::{Outbox, operator::Standing, relay::Retention, testing::Kit};
 use outbox_tests::{
     Db, Rng, each, keys::Keys, on_every_database, relay, scaled, soak_time, wait::secs,
 };

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use outbox::{Fate, MessageRef};
+use outbox::{operator::MessageRef, publish::Fate};
 use outbox_tests::{
     Db, Recorder, Server,
     accounts::{ACCOUNTS, Judge, change},
@@ -69,7 +69,7 @@ async fn a_burst_after_a_quiet_hour_is_drained(db: Db) {
     // Use small claims, so that the number of rows that each claim scans affects the total time.
     let drain = async || {
         let recorder = Recorder::succeeding();
-        let relay = relay!(db, TASKS, recorder; window(16), concurrency(16)).spawn();
+        let relay = relay!(db, TASKS, recorder; prefetch(16), concurrency(16)).spawn();
         let began = Instant::now();
         let calls = || std::future::ready(recorder.calls().len());
         eventually(LONG * 4, calls, |calls| *calls >= 1_000).await;

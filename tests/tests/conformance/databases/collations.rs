@@ -1,6 +1,6 @@
 //! Topics and dedup keys are compared as bytes, whatever the database's collation is, and even if that collation changes.
 
-use outbox::Fate;
+use outbox::publish::Fate;
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{Order, TASKS},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::Fate;
+use outbox::publish::Fate;
 use outbox_tests::{
     Db, Recorder, Server, Tx, each, eventually, on_every_database,
     recorder::{TASKS, Task},
@@ -96,7 +96,7 @@ async fn run(db: Db, length: Duration, published: Arc<AtomicU64>, surfaced: Arc<
         for _ in 0..RELAYS {
             // Keep delivered rows, so that the purge has something to delete.
             relays.push(
-                relay!(db, TASKS, recorder; keep_delivered(true), lease(secs(30)), window(64))
+                relay!(db, TASKS, recorder; keep_delivered(true), lease(secs(30)), prefetch(64))
                     .spawn(),
             );
         }
@@ -236,7 +236,7 @@ async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {
         assert_eq!(
             (
                 counts.delivered,
-                counts.retried,
+                counts.failed,
                 counts.lease_lost,
                 recorder.calls().len()
             ),

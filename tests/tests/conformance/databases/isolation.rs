@@ -79,7 +79,7 @@ async fn all_steps_work(db: &Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match (call.name.as_str(), call.delivery.attempt()) {
             ("retried", 1) => Err(outbox::HandlerError::retry("again")),
-            ("dead", _) => Err(outbox::HandlerError::cancel("no")),
+            ("dead", _) => Err(outbox::HandlerError::dead_letter("no")),
             ("long", _) => {
                 tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
                 Ok(())
@@ -119,7 +119,7 @@ async fn all_steps_work(db: &Db) {
     assert_eq!(
         (
             counts.delivered,
-            counts.retried,
+            counts.failed,
             counts.dead,
             counts.lease_lost
         ),

@@ -1,6 +1,6 @@
 //! Behaviour specific to MySQL and MariaDB: server versions, limits, SQL modes and implicit commits.
 
-use outbox::{Fate, HandlerError, Relay};
+use outbox::{HandlerError, Relay, publish::Fate};
 use outbox_tests::{
     Call, Db, Recorder, Server, Tx,
     db::BEFORE_MYSQL_SCRIPTS,
@@ -200,7 +200,7 @@ async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
         let rescheduled = outbox.reschedule(id, millis(0), &mut tx).await;
         assert_eq!(
             rescheduled.expect(session),
-            outbox::Rescheduling::Rescheduled,
+            outbox::operator::Rescheduling::Rescheduled,
             "{session}"
         );
         outbox
@@ -399,7 +399,7 @@ async fn dead_letters_can_be_searched_by_any_error_text(db: Db) {
     let texts = ["naïve 🦀", "NAIVE", "100 % \\ of_it", "quotes \" '"];
     let recorder = Recorder::new(move |call: Call| async move {
         let n = usize::try_from(call.number).expect("a small number");
-        Err(HandlerError::cancel(texts[n - 1]))
+        Err(HandlerError::dead_letter(texts[n - 1]))
     });
     db.publish_all(&Task::numbered(texts.len())).await;
     within(LONG, relay!(db, TASKS, recorder).drain())

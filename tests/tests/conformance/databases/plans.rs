@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox::{Fate, HandlerError, MessageRef, RelayHandle};
+use outbox::{HandlerError, operator::MessageRef, publish::Fate, relay::RelayHandle};
 use outbox_tests::{
     Db, Recorder, Server,
     accounts::{ACCOUNTS, Judge},
@@ -202,11 +202,11 @@ async fn workload(server: &Server, statistics: Statistics) -> (Statistics, Db, i
     // Use a single connection, which caches its plans.
     let application = db.another_pool(1).await;
     let relays = [
-        relay!(db, TASKS, recorder(); lease(secs(2)), concurrency(10), window(10)).spawn(),
-        relay!(db, OTHER_TASKS, recorder(); keep_delivered(true), concurrency(10), window(10))
+        relay!(db, TASKS, recorder(); lease(secs(2)), concurrency(10), prefetch(10)).spawn(),
+        relay!(db, OTHER_TASKS, recorder(); keep_delivered(true), concurrency(10), prefetch(10))
             .spawn(),
-        relay!(db, ACCOUNTS, judge(); lease(secs(2)), concurrency(10), window(10)).spawn(),
-        relay!(db, SHARED, (); concurrency(10), window(10)).spawn(),
+        relay!(db, ACCOUNTS, judge(); lease(secs(2)), concurrency(10), prefetch(10)).spawn(),
+        relay!(db, SHARED, (); concurrency(10), prefetch(10)).spawn(),
     ];
     // Have all plans cached while the table is almost empty.
     for round in 0..7 {
@@ -244,7 +244,7 @@ fn recorder() -> Recorder {
             n if n % 10 == 2 && call.delivery.attempt() == 1 => {
                 return Err(HandlerError::retry("once more"));
             }
-            n if n % 10 == 3 => return Err(HandlerError::cancel("never")),
+            n if n % 10 == 3 => return Err(HandlerError::dead_letter("never")),
             _ => {}
         }
         Ok(())
@@ -255,7 +255,7 @@ fn recorder() -> Recorder {
 fn judge() -> Judge {
     Judge::new(millis(0), |account, number, attempt| {
         match (account, number % 10, attempt) {
-            ("a1", ..) => Err(HandlerError::cancel("never")),
+            ("a1", ..) => Err(HandlerError::dead_letter("never")),
             (_, 2, 1) => Err(HandlerError::retry("once more")),
             _ => Ok(()),
         }
@@ -332,7 +332,7 @@ async fn operate(db: &Db, name: &str) {
         purge().dead(secs(60)).run().limit(3).await.expect("purges");
         outbox.pause(pool, "kept", None).await.expect("pauses");
         outbox.resume(pool, "kept").await.expect("resumes");
-        outbox.held_up(pool, "lab.account").await.expect("lists");
+        outbox.blocked_keys(pool, "lab.account").await.expect("lists");
         outbox.pass_over(pool, "lab.account", "a1").await.expect("answers");
     });
 }

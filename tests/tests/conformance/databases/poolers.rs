@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use outbox::{Health, Outbox};
+use outbox::{Outbox, relay::Health};
 use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     recorder::{TASKS, Task},

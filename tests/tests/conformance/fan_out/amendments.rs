@@ -1,6 +1,10 @@
 //! A published id or a dedup key reaches all copies of a message.
 
-use outbox::{Cancellation, Delivery, Fate, HandlerError, MessageRef, Publish, Rescheduling};
+use outbox::{
+    Delivery, HandlerError, Publish,
+    operator::{Cancellation, MessageRef, Rescheduling},
+    publish::Fate,
+};
 use outbox_tests::{
     Db, Recorder, on_every_database,
     recorder::Task,

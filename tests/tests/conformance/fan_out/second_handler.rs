@@ -90,7 +90,7 @@ async fn naming_a_deployed_handler_warns_with_a_command_that_ends_the_duplicates
         let new = relay!(db, both_named::ROUTER, mails).spawn();
         sign_ups(&db, "none").await;
         let before = mails.calls().len();
-        each!(db, pool => db.outbox().hand_over(pool, "lab.task@", "mail").await)
+        each!(db, pool => db.outbox().transfer(pool, "lab.task@", "mail").await)
             .expect("transfers");
         db.publish_all(&Task::numbered(3)).await;
         all_delivered(&db).await;
@@ -120,7 +120,7 @@ async fn a_rename_in_the_steps_of_the_manual_sends_each_mail_once(db: Db) {
         let new = relay!(db, both_named::ROUTER, mails).spawn();
         db.publish_all(&Task::numbered(3)).await;
         mails.started(9).await;
-        each!(db, pool => db.outbox().hand_over(pool, "lab.task@", "mail").await)
+        each!(db, pool => db.outbox().transfer(pool, "lab.task@", "mail").await)
             .expect("transfers");
         all_delivered(&db).await;
         new.shutdown().await.expect("stops");

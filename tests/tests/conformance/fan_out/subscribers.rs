@@ -9,7 +9,9 @@ use std::{
 };
 
 use outbox::{
-    Cancellation, Delivery, Died, HandlerError, Health, State,
+    Delivery, HandlerError, State,
+    operator::Cancellation,
+    relay::{DeadLettered, Health},
     testing::{Kit, Outcome},
 };
 use outbox_tests::{
@@ -198,7 +200,7 @@ async fn dead_letters_of_an_unnamed_handler_report_the_plain_topic(db: Db) {
     let died = Arc::new(Mutex::new(BTreeSet::new()));
     let note = {
         let died = Arc::clone(&died);
-        move |letter: &Died| {
+        move |letter: &DeadLettered| {
             died.lock().expect("not poisoned").insert(letter.topic);
         }
     };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use outbox::{Delivery, HandlerError, Retention, State, Stats};
+use outbox::{Delivery, HandlerError, State, operator::Stats, relay::Retention};
 use outbox_tests::{
     Call, Db, Recorder, each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
@@ -182,7 +182,7 @@ async fn a_pause_outlives_the_subscriptions(db: Db) {
         assert!(pause(&db, subscriber).await);
     }
     let outbox = db.outbox();
-    each!(db, pool => outbox.hand_over(pool, "lab.task@mailer", "post").await).expect("ends");
+    each!(db, pool => outbox.transfer(pool, "lab.task@mailer", "post").await).expect("ends");
     assert_eq!(
         paused(&db).await,
         ["lab.task@", "lab.task@post", "lab.task@search"]
@@ -244,12 +244,12 @@ async fn a_transfer_moves_messages_to_a_renamed_subscriber(db: Db) {
     };
     let relay = relay!(db, MAILER, team).spawn();
     db.publish_all(&Task::numbered(3)).await;
-    let failed = async || relay.counts().dead + relay.counts().retried;
+    let failed = async || relay.counts().dead + relay.counts().failed;
     eventually(LONG, failed, |failed| *failed == 3).await;
     relay.shutdown().await.expect("stops");
-    let handed_over =
-        each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", "search").await);
-    assert_eq!(handed_over.expect("hands over"), 3);
+    let transferred =
+        each!(db, pool => db.outbox().transfer(pool, "lab.task@mailer", "search").await);
+    assert_eq!(transferred.expect("hands over"), 3);
     assert_eq!(subscribers(&db).await, ["lab.task@", "lab.task@search"]);
     assert_eq!(db.count("subscriber = 'mailer'").await, 0);
     let letters = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
@@ -270,14 +270,9 @@ async fn a_transfer_does_not_duplicate_copies_that_the_target_has(db: Db) {
     assert_eq!(drained(&new).await.delivered, 2);
     db.publish(&Task::named("waits for both")).await;
     drained(&old).await;
-    let hand_over = async |name: &str| each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", name).await);
-    assert!(
-        hand_over("mailer")
-            .await
-            .expect_err("to itself")
-            .is_config()
-    );
-    assert_eq!(hand_over("search").await.expect("hands over"), 4);
+    let transfer = async |name: &str| each!(db, pool => db.outbox().transfer(pool, "lab.task@mailer", name).await);
+    assert!(transfer("mailer").await.expect_err("to itself").is_config());
+    assert_eq!(transfer("search").await.expect("hands over"), 4);
     assert!(resume(&db, TASK).await);
     drained(&new).await;
     let all = [
@@ -302,9 +297,9 @@ async fn a_transfer_judges_upgraded_copies_by_their_age(db: Db) {
     drained(&relay).await;
     db.execute("UPDATE outbox SET copies = NULL, subscribers_as_of = NULL")
         .await;
-    let handed_over =
-        each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", "search").await);
-    assert_eq!(handed_over.expect("hands over"), 2);
+    let transferred =
+        each!(db, pool => db.outbox().transfer(pool, "lab.task@mailer", "search").await);
+    assert_eq!(transferred.expect("hands over"), 2);
     assert!(resume(&db, TASK).await);
     drained(&relay!(db, SEARCH, team)).await;
     let twice = [("new", 1), ("old", 2)];

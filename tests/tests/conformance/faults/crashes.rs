@@ -232,7 +232,7 @@ async fn a_suspended_relay_does_not_overwrite_a_newer_claim(db: Db) {
             }
         }
     });
-    let newer = relay!(db, TASKS, recorder; lease(secs(60)), concurrency(1), window(1)).spawn();
+    let newer = relay!(db, TASKS, recorder; lease(secs(60)), concurrency(1), prefetch(1)).spawn();
     recorder.started(1).await;
     let held = row(&db, id).await;
     assert_eq!((held.state.as_str(), held.attempts), ("processing", 2));

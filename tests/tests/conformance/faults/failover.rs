@@ -1,6 +1,6 @@
 //! A replica is promoted under load: what is lost, what is repeated, and where relays go.
 
-use outbox::{Relay, RelayHandle};
+use outbox::{Relay, relay::RelayHandle};
 use outbox_tests::{
     Db, Proxy, Recorder, Server, each, eventually, on_every_database,
     orders::Orders,
@@ -106,7 +106,7 @@ async fn a_synchronous_replica_loses_nothing(_: Db) {
         eventually(
             LONG,
             async || relay.health(),
-            |health| *health == outbox::Health::Live,
+            |health| *health == outbox::relay::Health::Live,
         )
         .await;
         relay.shutdown().await.expect("stops");

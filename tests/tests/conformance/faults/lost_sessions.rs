@@ -2,7 +2,10 @@
 
 use std::future::Future;
 
-use outbox::{HandlerError, Health, Relay, RelayHandle};
+use outbox::{
+    HandlerError, Relay,
+    relay::{Health, RelayHandle},
+};
 use outbox_tests::{
     Call, Db, Gate, Proxy, Recorder, each, eventually, on_every_database,
     recorder::{TASKS, Task},
@@ -46,7 +49,7 @@ fn gated(gate: &Gate) -> Recorder {
         async move {
             gate.pass().await;
             match &*call.name {
-                "fails" => Err(HandlerError::cancel("the card was declined")),
+                "fails" => Err(HandlerError::dead_letter("the card was declined")),
                 _ => Ok(()),
             }
         }

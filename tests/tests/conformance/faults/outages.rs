@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use outbox::{Health, Outbox, Relay};
+use outbox::{Outbox, Relay, relay::Health};
 use outbox_tests::{
     Call, Db, Gate, Recorder, Server, each, eventually, on_every_database,
     recorder::{End, TASKS, Task},
@@ -212,7 +212,7 @@ async fn a_relay_that_is_cut_off_drops_its_handlers_in_time(db: Db) {
     all_delivered(&db).await;
     let counts = cut_off.shutdown().await.expect("stops");
     other.shutdown().await.expect("stops");
-    assert_eq!((counts.lease_lost, counts.retried, counts.dead), (1, 0, 0));
+    assert_eq!((counts.lease_lost, counts.failed, counts.dead), (1, 0, 0));
     assert_eq!(recorder.ends(id), [End::Dropped, End::Returned]);
 }
 
@@ -221,7 +221,7 @@ async fn claims_stop_while_settles_wait(db: Db) {
     let recorder = Recorder::succeeding();
     db.publish_all(&Task::numbered(200)).await;
     // The trigger below makes deletes from the outbox table wait for a lock. Claims are not affected.
-    let relay = relay!(db, TASKS, recorder; window(window), concurrency(4), lease(secs(600)), store_timeout(secs(20)));
+    let relay = relay!(db, TASKS, recorder; prefetch(window), concurrency(4), lease(secs(600)), store_timeout(secs(20)));
     db.execute("CREATE TABLE gate (number integer PRIMARY KEY); INSERT INTO gate VALUES (1)")
         .await;
     db.execute(db.pick(

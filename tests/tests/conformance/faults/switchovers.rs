@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use outbox::{Health, Relay, RelayHandle, relay::Credentials};
+use outbox::{
+    Relay,
+    relay::{Credentials, Health, RelayHandle},
+};
 use outbox_tests::{
     Db, Gate, Recorder, Server,
     accounts::change,

@@ -136,7 +136,7 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
         db.insert_tasks(TASK, messages).await;
         let before = db.scalar(&probes).await;
         let drained =
-            relay!(db, TASKS, Recorder::succeeding(); window(256), poll_interval(secs(600)), lease(lease))
+            relay!(db, TASKS, Recorder::succeeding(); prefetch(256), poll_interval(secs(600)), lease(lease))
                 .drain()
                 .await;
         assert_eq!(drained.expect("drains").delivered, messages as u64);

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::OnceLock, time::SystemTime};
 
-use outbox::{HandlerError, Health, Relay, RelayHandle, operator::Role};
+use outbox::{
+    HandlerError, Relay,
+    operator::Role,
+    relay::{Health, RelayHandle},
+};
 use outbox_tests::{
     Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{MIXED, OrderedTask, Task},

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use outbox::{RelayHandle, operator::Role};
+use outbox::{operator::Role, relay::RelayHandle};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database, relay,
     roles::TestRole,

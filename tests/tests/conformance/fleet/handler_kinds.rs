@@ -5,7 +5,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use outbox::{Batch, HandlerError, Outgoing, Relay, Router, Sink, State};
+use outbox::{
+    HandlerError, Relay, Router, State,
+    handle::Batch,
+    sink::{Outgoing, Sink},
+};
 use outbox_tests::{
     Db, each, on_every_database,
     wait::{LONG, millis, within},

@@ -1,6 +1,6 @@
 //! While the server's queue of notifications is full, every transaction that notifies fails at its commit.
 
-use outbox::Health;
+use outbox::relay::Health;
 use outbox_tests::{
     Db, Recorder, Server, eventually, on_every_database,
     recorder::{MIXED, Task},

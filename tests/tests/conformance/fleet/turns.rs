@@ -1,6 +1,6 @@
 //! Relays take turns to answer notifications, and step in for one that cannot. These tests turn polling off.
 
-use outbox::{Delivery, HandlerError, RelayHandle, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, relay::RelayHandle};
 use outbox_tests::{
     Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OTHER_TASKS, OtherTask, TASKS, Task, run_errand},

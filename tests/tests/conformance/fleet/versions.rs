@@ -1,6 +1,6 @@
 //! Replicas that read different versions of an ordered topic.
 
-use outbox::{Delivery, HandlerError, Health, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, relay::Health};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{MIXED, OrderedTask},
@@ -141,7 +141,7 @@ async fn a_drain_and_a_relay_of_many_outboxes_report_an_unread_version(db: Db) {
         .await
         .expect("drains");
     assert_eq!((counts.delivered, counts.remaining), (0, 2));
-    let relay = relay!(db, MIXED, Recorder::succeeding(); outboxes(vec![outbox::Outboxes::table("outbox")])).spawn();
+    let relay = relay!(db, MIXED, Recorder::succeeding(); outboxes(vec![outbox::relay::Outboxes::table("outbox")])).spawn();
     troubled(&relay, "version 2").await;
     db.execute("DELETE FROM outbox WHERE version = 2").await;
     all_delivered(&db).await;

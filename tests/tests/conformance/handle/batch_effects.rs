@@ -1,6 +1,9 @@
 //! Batch handlers that settle individual messages in their own transactions.
 
-use outbox::{Batch, HandlerError, Item, State};
+use outbox::{
+    HandlerError, State,
+    handle::{Batch, Item},
+};
 use outbox_tests::{Db, on_every_database, recorder::Task, relay};
 
 use crate::support::all_delivered;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use outbox::Fate;
+use outbox::publish::Fate;
 use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox::{Committed, Delivery, HandlerError, Health, State};
+use outbox::{Delivery, HandlerError, State, handle::Committed, relay::Health};
 use outbox_tests::{
     Db, Tx, each, eventually, on_every_database,
     recorder::{TASK, Task},
@@ -139,7 +139,7 @@ async fn an_effect_is_applied_once_however_the_handler_ends(db: Db) {
         assert_eq!(of_name.count(), started as usize, "{name}: {attempts:?}");
         assert_eq!(effects(&db, name).await, 1, "{name}");
     }
-    assert_eq!((counts.delivered, counts.retried), (11, 4), "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (11, 4), "{counts:?}");
     assert_eq!((counts.dead, counts.lease_lost), (0, 0), "{counts:?}");
 }
 
@@ -214,7 +214,7 @@ async fn a_handler_can_commit_by_returning_its_transaction(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("one")).await;
     let relay = relay!(db, COMMIT, scene);
-    assert_eq!(relay.drain().await.expect("drains").retried, 1);
+    assert_eq!(relay.drain().await.expect("drains").failed, 1);
     eventually(LONG, || relay_drains(&relay), |delivered| *delivered == 1).await;
     assert_eq!(effects(&db, "one").await, 1);
     // The follow-up message was published in the same commit.
@@ -228,7 +228,7 @@ async fn relay_drains(relay: &outbox::Relay<Scene>) -> u64 {
 async fn a_handlers_commit_also_settles_a_retained_message(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("kept")).await;
-    let retention = outbox::Retention::default().delivered(secs(3_600));
+    let retention = outbox::relay::Retention::default().delivered(secs(3_600));
     let relay = relay!(db, ACT, scene; retention(retention));
     assert_eq!(relay.drain().await.expect("drains").delivered, 1);
     assert_eq!(
@@ -462,7 +462,7 @@ async fn a_commit_that_rolls_back_does_not_count_as_delivered(db: Db) {
     let relay = relay!(db, SWALLOW, scene).spawn();
     is_empty(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.delivered), (1, 1));
+    assert_eq!((counts.failed, counts.delivered), (1, 1));
     assert_eq!(effects(&db, "swallowed").await, 1);
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use outbox::{Died, HandlerError, Outbox, Router};
+use outbox::{HandlerError, Outbox, Router, relay::DeadLettered};
 use outbox_tests::{
     Db,
     accounts::AccountChanged,
@@ -52,7 +52,7 @@ async fn fail_all(db: &Db, outbox: fn(&Db) -> Outbox) -> (Vec<String>, String) {
         let reported = Arc::new(Mutex::new(String::new()));
         let report = {
             let reported = Arc::clone(&reported);
-            move |died: &Died| reported.lock().expect("not poisoned").push_str(&died.reason)
+            move |died: &DeadLettered| reported.lock().expect("not poisoned").push_str(&died.reason)
         };
         let mask = |text: &str| text.replace(CARD, "****");
         let relay = relay!(db, ROUTER, state; outbox(&outbox), max_attempts(2), error_text(mask), on_dead_letter(report));

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use outbox::{Died, HandlerError, Health};
+use outbox::{
+    HandlerError,
+    relay::{DeadLettered, Health},
+};
 use outbox_tests::{
     Call, Db, Gate, Recorder,
     broker::{Broker, FORWARDS, Forwarding},
@@ -77,7 +80,7 @@ async fn a_masked_error_text_never_appears_unmasked(db: Db) {
         let told = Arc::new(Mutex::new(Vec::new()));
         let tell = {
             let told = Arc::clone(&told);
-            move |died: &Died| told.lock().expect("not poisoned").push(died.clone())
+            move |died: &DeadLettered| told.lock().expect("not poisoned").push(died.clone())
         };
         let relay = relay!(db, FORWARDS, state; max_attempts(1_000_000), error_text(mask), on_dead_letter(tell))
             .spawn();

@@ -1,6 +1,6 @@
 //! Messages forwarded to a sink: each has its own outcome, and a message without a reported outcome counts as failed.
 
-use outbox::{HandlerError, Health, Outgoing};
+use outbox::{HandlerError, relay::Health, sink::Outgoing};
 use outbox_tests::{
     Db, Gate,
     broker::{Broker, FORWARDS, HURRIED, UNTYPED},
@@ -95,7 +95,7 @@ async fn an_unacknowledged_message_is_sent_again(db: Db) {
     let relay = relay!(db, FORWARDS, broker.state()).spawn();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.delivered, counts.retried), (10, 1), "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (10, 1), "{counts:?}");
     let sent = broker.sent();
     let again: Vec<_> = sent.iter().filter(|sent| sent.attempt == 2).collect();
     assert_eq!((sent.len(), again.len()), (11, 1));
@@ -148,7 +148,7 @@ async fn a_sink_panic_costs_only_unacknowledged_messages_an_attempt(db: Db) {
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
-        (counts.delivered, counts.retried, counts.panicked),
+        (counts.delivered, counts.failed, counts.panicked),
         (4, 2, 1),
         "{counts:?}"
     );
@@ -194,7 +194,7 @@ async fn an_hour_long_broker_outage_costs_no_attempt(db: Db) {
     gate.open();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
 }
 
 async fn a_frozen_broker_costs_no_attempt(db: Db) {
@@ -219,7 +219,7 @@ async fn a_frozen_broker_costs_no_attempt(db: Db) {
         "as the router says"
     );
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
 }
 
 async fn a_message_that_hangs_the_broker_is_dead_lettered(db: Db) {
@@ -283,6 +283,6 @@ async fn shutdown_waits_for_the_current_send_and_releases_the_rest(db: Db) {
     );
     gate.open();
     let counts = within(LONG, stop).await.expect("stops");
-    assert_eq!((counts.dead, counts.retried), (5, 0), "{counts:?}");
+    assert_eq!((counts.dead, counts.failed), (5, 0), "{counts:?}");
     assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 15);
 }

@@ -8,7 +8,11 @@ use std::{
     time::Duration,
 };
 
-use outbox::{Delivery, Freshness, Inbox, Received, Requested, Retention, State};
+use outbox::{
+    Delivery, State,
+    inbox::{Freshness, Inbox, Received, Requested},
+    relay::Retention,
+};
 use outbox_tests::{
     Db, each, eventually, on_every_database,
     recorder::{Recorder, TASKS, Task},

@@ -1,6 +1,9 @@
 //! The inbox treats the spellings of a UUID as one id, and explains a missing table.
 
-use outbox::{Freshness, HandlerError, Inbox, Received, Requested};
+use outbox::{
+    HandlerError,
+    inbox::{Freshness, Inbox, Received, Requested},
+};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASKS, Task},

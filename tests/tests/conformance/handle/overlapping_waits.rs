@@ -5,7 +5,7 @@ use std::{
     time::SystemTime,
 };
 
-use outbox::{HandlerError, RelayHandle};
+use outbox::{HandlerError, relay::RelayHandle};
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
@@ -26,7 +26,7 @@ fn rate_limited() -> HandlerError {
 }
 
 async fn postponed(relay: &RelayHandle, messages: u64) {
-    let postponed = async || relay.counts().given_back;
+    let postponed = async || relay.counts().released;
     eventually(LONG, postponed, |count| *count >= messages).await;
 }
 

@@ -1,6 +1,6 @@
 //! Handlers that call `delivery.begin`: the warning about their pool, and lending the transaction.
 
-use outbox::{Committed, Delivery, HandlerError, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, handle::Committed};
 use outbox_tests::{Db, db::POOL, on_every_database, relay, trace};
 use sqlx::{SqlitePool, SqliteTransaction};
 

@@ -6,7 +6,9 @@ use std::{
 };
 
 use outbox::{
-    Batch, HandlerError, Health, Router,
+    HandlerError, Router,
+    handle::Batch,
+    relay::Health,
     testing::{Kit, Outcome},
 };
 use outbox_tests::{

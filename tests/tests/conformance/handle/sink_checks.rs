@@ -2,7 +2,10 @@
 
 use std::{io, time::Duration};
 
-use outbox::{HandlerError, Outgoing, Router, Sink};
+use outbox::{
+    HandlerError, Router,
+    sink::{Outgoing, Sink},
+};
 use outbox_tests::{
     Db,
     recorder::Task,

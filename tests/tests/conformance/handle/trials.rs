@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use outbox::{HandlerError, Health, Outgoing, Publish};
+use outbox::{HandlerError, Publish, relay::Health, sink::Outgoing};
 use outbox_tests::{
     Db, Gate,
     accounts::{ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, change, in_hand},
@@ -103,7 +103,7 @@ async fn a_refused_ordered_message_blocks_only_its_key(db: Db) {
     };
     let later = traffic_until(&db, &good, "state = 'dead' AND attempts = 3", 1).await;
     rows(&db, "state <> 'dead'", 1).await;
-    let blocked = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
+    let blocked = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await);
     let blocked = blocked.expect("lists");
     assert_eq!(blocked.len(), 1, "{blocked:?}");
     assert_eq!(blocked[0].key.as_deref(), Some("gone"));
@@ -137,7 +137,7 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     change(&db, &ACCOUNTS_10, 1..=5).await;
     eventually(LONG, async || judge.count(), |done| *done == 50).await;
     let blocked_keys = async || {
-        let blocked = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
+        let blocked = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await);
         let blocked = blocked.expect("lists").into_iter();
         blocked.filter_map(|it| it.key).collect::<Vec<_>>()
     };
@@ -146,7 +146,7 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     back.open();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
     assert_eq!(judge.done()["gone"], [1, 2, 3]);
     assert_eq!(judge.violations(), [""; 0]);
 }
@@ -272,7 +272,7 @@ async fn nothing_dies_while_every_answer_is_ambiguous(db: Db) {
     all_delivered(&db).await;
     eventually(LONG, async || relay.health(), |it| *it == Health::Live).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
 }
 
 async fn a_blamed_message_stays_blamed_after_a_restart(db: Db) {
@@ -325,7 +325,7 @@ async fn a_missing_partition_costs_no_attempt_and_stops_no_other_key(db: Db) {
     back.open();
     eventually(LONG * 2, || db.count("1 = 1"), |rows| *rows == 0).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
     assert!(judge.done()["gone-7"] == [1, 2, 3], "{:?}", judge.done());
     assert_eq!(judge.violations(), [""; 0]);
 }
@@ -345,7 +345,7 @@ async fn throttling_half_of_the_requests_costs_no_attempt(db: Db) {
     let relay = relay!(db, FORWARDS, broker.state(); max_attempts(1)).spawn();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
 }
 
 async fn a_flapping_broker_costs_no_attempt(db: Db) {
@@ -364,8 +364,8 @@ async fn a_flapping_broker_costs_no_attempt(db: Db) {
     let relay = relay!(db, FORWARDS, broker.state(); max_attempts(1)).spawn();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.delivered, counts.retried), (60, 0), "{counts:?}");
-    assert!(counts.given_back > 0, "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (60, 0), "{counts:?}");
+    assert!(counts.released > 0, "{counts:?}");
 }
 
 async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
@@ -381,7 +381,7 @@ async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     let relay = relay!(db, ACCOUNTS, judge; max_attempts(1_000_000)).spawn();
     rows(&db, "attempts >= 2", FAILING as i64).await;
 
-    let retried = relay.counts().retried;
+    let retried = relay.counts().failed;
     let good = names("good", 200).into_iter().flat_map(|account| {
         (1..=5).map(move |number| AccountChanged {
             account: account.clone(),
@@ -391,7 +391,7 @@ async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     db.publish_all(&Vec::from_iter(good)).await;
     eventually(LONG, async || judge.count(), |done| *done == 1_000).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert!(counts.retried > retried, "the failing keys continue");
+    assert!(counts.failed > retried, "the failing keys continue");
     assert_eq!(counts.lease_lost, 0, "{counts:?}");
     assert_eq!(
         db.count("state <> 'pending'").await,

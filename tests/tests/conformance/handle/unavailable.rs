@@ -1,6 +1,6 @@
 //! When a handler's dependency is unavailable, its messages wait without using up attempts, and other topics continue.
 
-use outbox::{HandlerError, Health, ResultExt as _};
+use outbox::{HandlerError, ResultExt as _, relay::Health};
 use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
@@ -66,7 +66,7 @@ async fn an_outage_costs_no_attempt_and_affects_no_other_topic(db: Db) {
     gate.open();
     all_delivered(&db).await;
     let counts = relay.counts();
-    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
     let calls = recorder.calls();
     assert!(calls.iter().all(|call| call.delivery.attempt() == 1));
     eventually(
@@ -96,8 +96,8 @@ async fn a_drain_does_not_wait_for_an_outage_to_end(db: Db) {
     db.publish_all(&Task::numbered(MESSAGES)).await;
     let relay = relay!(db, ALL, recorder);
     let counts = within(LONG, relay.drain()).await.expect("drains");
-    assert_eq!((counts.delivered, counts.retried), (0, 0), "{counts:?}");
-    assert!(counts.given_back > 0, "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (0, 0), "{counts:?}");
+    assert!(counts.released > 0, "{counts:?}");
     let waits = row(&db, id).await;
     assert_eq!(
         (waits.state.as_str(), waits.attempts, waits.errors.len()),
@@ -122,5 +122,5 @@ async fn a_message_that_is_refused_ends_the_outage(db: Db) {
     let relay = relay!(db, TASKS, recorder; concurrency(1)).spawn();
     eventually(LONG, || db.count("state <> 'dead'"), |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.dead, counts.retried), (1, 0), "{counts:?}");
+    assert_eq!((counts.dead, counts.failed), (1, 0), "{counts:?}");
 }

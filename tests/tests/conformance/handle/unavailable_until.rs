@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use outbox::{Delivery, HandlerError, State, Unavailable};
+use outbox::{Delivery, HandlerError, State, operator::Unavailable};
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, Judge, change},

@@ -2,8 +2,8 @@
 
 use futures_util::future::join_all;
 use outbox::{
-    Delivery, HandlerError, Inbox, Relay, Retention, State, Tick, operator::MessageRef, schedule,
-    source::Record,
+    Delivery, HandlerError, Relay, State, Tick, inbox::Inbox, operator::MessageRef,
+    relay::Retention, schedule, source::Record,
 };
 use outbox_tests::{
     Db, Tx, each, eventually, on_every_database, scaled,

@@ -1,6 +1,10 @@
 //! What a publisher locks on MySQL and MariaDB. Each of the manual's statements about that has a test here, or in `dedup_races`.
 
-use outbox::{Cancellation, Delivery, Fate, Rescheduling, State, operator::MessageRef};
+use outbox::{
+    Delivery, State,
+    operator::{Cancellation, MessageRef, Rescheduling},
+    publish::Fate,
+};
 use outbox_tests::{
     Db, Recorder, Tx, eventually, on_every_database,
     recorder::{TASKS, Task},
@@ -124,7 +128,10 @@ async fn changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolatio
     for level in LEVELS {
         let mut tx = begin_at(&db, level).await;
         let replaced = task.publication().dedup_key("key").replace(&mut tx).await;
-        assert!(matches!(replaced, Ok(outbox::Replacement::Replaced { .. })));
+        assert!(matches!(
+            replaced,
+            Ok(outbox::publish::Replacement::Replaced { .. })
+        ));
         let blocks = taken_key_blocks(&db, level).await;
         assert_eq!(blocks_others(&db).await, blocks, "replacing at {level}");
         let moved = outbox.reschedule(by_key(), HARDLY_EVER, &mut tx).await;

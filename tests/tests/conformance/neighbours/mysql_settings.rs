@@ -1,6 +1,6 @@
 //! Changes that an administrator makes to a whole MySQL server or database.
 
-use outbox::Health;
+use outbox::relay::Health;
 use outbox_tests::{
     Db, Server,
     accounts::change,

@@ -2,7 +2,10 @@
 //! locks a row which is newer than its snapshot. These applications never read, so only the library could start one.
 
 use futures_util::future::join_all;
-use outbox::{Cancellation, Replacement, Rescheduling, operator::MessageRef};
+use outbox::{
+    operator::{Cancellation, MessageRef, Rescheduling},
+    publish::Replacement,
+};
 use outbox_tests::{
     Db, Tx, eventually, on_every_database,
     recorder::Task,

@@ -5,7 +5,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-use outbox::{Health, RelayHandle, Retention, Router};
+use outbox::{
+    Router,
+    relay::{Health, RelayHandle, Retention},
+};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{MIXED, OrderedTask, Task},

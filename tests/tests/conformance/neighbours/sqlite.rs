@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox::{Inbox, Relay};
+use outbox::{Relay, inbox::Inbox};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{TASKS, Task},

@@ -8,7 +8,10 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use outbox::{Failing, HandlerError, Health};
+use outbox::{
+    HandlerError,
+    relay::{Failing, Health},
+};
 use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},

@@ -1,6 +1,6 @@
 //! The metrics that are reported to a metrics system.
 
-use outbox::{HandlerError, Health};
+use outbox::{HandlerError, relay::Health};
 use outbox_tests::{
     Call, Db, Proxy, Recorder, each, eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
@@ -31,7 +31,7 @@ async fn deliveries_are_counted(db: Db) {
             match (call.name.as_str(), call.delivery.attempt()) {
                 ("panics", 1) => panic!("on purpose"),
                 ("again", 1) => Err(HandlerError::retry("again")),
-                ("never", _) => Err(HandlerError::cancel("no")),
+                ("never", _) => Err(HandlerError::dead_letter("no")),
                 _ => Ok(()),
             }
         });

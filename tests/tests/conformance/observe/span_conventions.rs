@@ -13,7 +13,7 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{SdkTracerProvider, Span, SpanData, SpanProcessor},
 };
-use outbox::{Batch, HandlerError, Router};
+use outbox::{HandlerError, Router, handle::Batch};
 use outbox_tests::{
     Db,
     accounts::AccountChanged,

@@ -77,7 +77,8 @@ async fn each_delivery_has_a_span_of_its_own(db: Db) {
 async fn traces_contain_neither_payload_nor_headers(db: Db) {
     let id = Uuid::now_v7();
     watch(id);
-    let recorder = Recorder::new(|_: Call| async { Err::<(), _>(HandlerError::cancel("refused")) });
+    let recorder =
+        Recorder::new(|_: Call| async { Err::<(), _>(HandlerError::dead_letter("refused")) });
     let relay = relay!(db, TASKS, recorder).spawn();
     publish(&db, id, "secret-payload").await;
     in_state(&db, id, "dead").await;

@@ -1,8 +1,8 @@
 //! Messages that no relay serves are reported by relays, the doctor and the test kit.
 
 use outbox::{
-    Counts,
     operator::Role,
+    relay::Counts,
     testing::{self, Kit},
 };
 use outbox_tests::{

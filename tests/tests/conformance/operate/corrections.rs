@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox::{DeadLetters, JournalEntry, operator::Correction};
+use outbox::operator::{Correction, DeadLetters, JournalEntry};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASK, TASKS},

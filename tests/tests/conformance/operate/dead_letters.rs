@@ -25,7 +25,10 @@ on_every_database![
 
 async fn dead_letters_are_listed_latest_first(db: Db) {
     let recorder = Recorder::new(|call| async move {
-        Err(HandlerError::cancel(format!("reason of {}", call.name)))
+        Err(HandlerError::dead_letter(format!(
+            "reason of {}",
+            call.name
+        )))
     });
     let relay = relay!(db, TASKS, recorder);
     let mut ids = Vec::new();
@@ -65,13 +68,13 @@ async fn each_dead_letter_is_reported_once(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.number {
             0 => Ok(()),
-            1 => Err(HandlerError::cancel("no use")),
+            1 => Err(HandlerError::dead_letter("no use")),
             _ => Err(HandlerError::retry("broken")),
         }
     });
     let tell = {
         let told = Arc::clone(&told);
-        move |died: &outbox::Died| {
+        move |died: &outbox::relay::DeadLettered| {
             told.lock().expect("nobody panicked").push(died.clone());
             assert_ne!(died.reason, "no use", "what panics here is contained");
         }

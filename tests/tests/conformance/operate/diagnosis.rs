@@ -78,7 +78,7 @@ async fn a_blocked_key_reports_the_state_of_its_blocker(db: Db) {
         ids.push(insert(&db, "a", &columns).await);
     }
     let state = || async {
-        let keys = each!(db, pool => db.outbox().held_up(pool, "paid").await);
+        let keys = each!(db, pool => db.outbox().blocked_keys(pool, "paid").await);
         let key = keys.expect("lists").pop().expect("a blocked key");
         assert_eq!((key.id, key.blocker.id), (ids[1], ids[0]));
         key.blocker.state

@@ -1,6 +1,6 @@
 //! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
-use outbox::{Erased, MessageRef, Standing, operator::Correction};
+use outbox::operator::{Correction, Erased, MessageRef, Standing};
 use outbox_tests::{
     Db, each, on_every_database,
     recorder::{TASK, Task},

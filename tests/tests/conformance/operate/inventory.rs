@@ -1,6 +1,6 @@
 //! The inventory lists the running relays with their service files, and the stored versions.
 
-use outbox::{Outboxes, Router, operator::Inventory};
+use outbox::{Router, operator::Inventory, relay::Outboxes};
 use outbox_tests::{
     Db, Gate, Recorder,
     broker::{Broker, Forwarding},

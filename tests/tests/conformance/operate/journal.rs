@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox::{JournalEntry, Outbox};
+use outbox::{Outbox, operator::JournalEntry};
 use outbox_tests::{
     Db, each, on_every_database,
     recorder::{TASK, Task},
@@ -58,7 +58,7 @@ async fn each_change_is_journaled(db: Db) {
     });
     let mut tx = db.begin().await;
     let cancelled = ann(&db).cancel(one, &mut tx).await.expect("cancels");
-    assert_eq!(cancelled, outbox::Cancellation::Cancelled);
+    assert_eq!(cancelled, outbox::operator::Cancellation::Cancelled);
     tx.commit().await;
     let mut tx = db.begin().await;
     db.outbox()
@@ -101,7 +101,7 @@ async fn each_change_is_journaled(db: Db) {
         Some(r#"{"discarded_seconds":0}"#)
     );
 
-    let of = |query: fn(outbox::Journal, Uuid) -> outbox::Journal| {
+    let of = |query: fn(outbox::operator::Journal, Uuid) -> outbox::operator::Journal| {
         let db = db.clone();
         async move {
             let entries = each!(db, pool => query(db.outbox().journal(pool), one).list().await);

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use outbox::{Bulk, Purge, Retention};
+use outbox::{
+    operator::{Bulk, Purge},
+    relay::Retention,
+};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{TASKS, Task},

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use outbox::DeadLetters;
+use outbox::operator::DeadLetters;
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{OtherTask, TASK, TASKS, Task},
@@ -356,9 +356,9 @@ async fn an_invalid_topic_name_matches_no_messages(db: Db) {
     let resumed = each!(db, pool => db.outbox().resume(pool, topic).await);
     assert!(resumed.expect_err("no topic").is_config());
     let mut tx = db.begin().await;
-    let message = outbox::MessageRef::dedup_key_of(topic, "once");
+    let message = outbox::operator::MessageRef::dedup_key_of(topic, "once");
     let cancelled = db.outbox().cancel(message, &mut tx).await.expect("asks");
-    assert_eq!(cancelled, outbox::Cancellation::Gone);
+    assert_eq!(cancelled, outbox::operator::Cancellation::Gone);
     tx.rollback().await;
 }
 

@@ -1,6 +1,6 @@
 //! Statistics about the messages in the table and the relays that serve them.
 
-use outbox::RouteStats;
+use outbox::operator::RouteStats;
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{OTHER_TASK, OTHER_TASKS, OtherTask, TASK, TASKS},
@@ -127,12 +127,12 @@ async fn stats_count_active_and_expired_leases(db: Db) {
     // One message left behind by a crashed relay, and one that was released and is waiting to be reclaimed.
     insert_expired(&db, "expired").await;
     let (ago, expired) = (db.ago(secs(100)), db.ago(secs(1)));
-    let given_back = [
+    let released = [
         ("unsettled", "1"),
         ("leased_until", &*expired),
         ("available_at", &*ago),
     ];
-    insert(&db, "given back", &given_back).await;
+    insert(&db, "given back", &released).await;
     let routes = stats(&db).await;
     assert_eq!(routes.len(), 1);
     let route = &routes[0];
@@ -208,7 +208,8 @@ async fn all_routes_are_found(db: Db) {
 
 async fn a_quick_count_lowers_its_limit_only_for_many_large_topics(db: Db) {
     let query = || each!(db, pool => db.outbox().stats(pool)).quick();
-    let summary = |stats: outbox::Stats| (stats.limit, stats.routes.len(), stats.routes[0].due);
+    let summary =
+        |stats: outbox::operator::Stats| (stats.limit, stats.routes.len(), stats.routes[0].due);
     db.insert_tasks("lab.a", 1_200).await;
     assert_eq!(
         summary(query().await.expect("counts")),

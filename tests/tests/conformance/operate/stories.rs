@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use outbox::{HandlerError, MessageRef, Standing, Story};
+use outbox::{
+    HandlerError,
+    operator::{MessageRef, Standing, Story},
+};
 use outbox_tests::{
     Call, Db, Gate, Recorder,
     accounts::{ACCOUNTS, AccountChanged, Judge, change},
@@ -56,7 +59,7 @@ async fn message_history_reports_the_current_state(db: Db) {
         async move {
             match &*call.name {
                 "fails" => Err(HandlerError::retry("the mail server is down")),
-                "dies" => Err(HandlerError::cancel("no such customer")),
+                "dies" => Err(HandlerError::dead_letter("no such customer")),
                 _ => {
                     held.pass().await;
                     Ok(())
@@ -154,7 +157,8 @@ async fn a_running_message_names_its_relay(db: Db) {
         unreachable!("it was waited for");
     };
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("statistics");
-    let serves = |relay: &&outbox::LiveRelay| relay.routes.iter().any(|(topic, _)| topic == TASK);
+    let serves =
+        |relay: &&outbox::operator::LiveRelay| relay.routes.iter().any(|(topic, _)| topic == TASK);
     let of_topic = stats.relays.iter().find(serves).expect("it lives");
     assert_eq!(has_it, Some(of_topic.id));
     assert!(until > SystemTime::now());
@@ -166,7 +170,7 @@ async fn a_running_message_names_its_relay(db: Db) {
 
 async fn a_blocked_message_names_the_failed_message_ahead_of_it(db: Db) {
     let judge = Judge::new(Duration::ZERO, |_, number, _| match number {
-        1 => Err(HandlerError::cancel("no use")),
+        1 => Err(HandlerError::dead_letter("no use")),
         _ => Ok(()),
     });
     let change = |number| AccountChanged {
@@ -176,14 +180,14 @@ async fn a_blocked_message_names_the_failed_message_ahead_of_it(db: Db) {
     let first = db.publish(&change(1)).await.id;
     let second = db.publish(&change(2)).await.id;
     let relay = relay!(db, ACCOUNTS, judge).spawn();
-    let held_up = Standing::HeldUp {
+    let blocked = Standing::Blocked {
         by: first,
         is_dead: true,
     };
     eventually(
         LONG,
         || standing(&db, second),
-        |standing| *standing == held_up,
+        |standing| *standing == blocked,
     )
     .await;
     let found =

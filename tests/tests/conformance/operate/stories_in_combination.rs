@@ -2,7 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use outbox::{HandlerError, MessageRef, Retention, RouteStats, Standing, Story};
+use outbox::{
+    HandlerError,
+    operator::{MessageRef, RouteStats, Standing, Story},
+    relay::Retention,
+};
 use outbox_tests::{
     Db, Gate, Recorder,
     accounts::{ACCOUNTS, AccountChanged, Judge, change},
@@ -154,7 +158,7 @@ async fn a_key_with_only_retained_messages_is_not_blocked(db: Db) {
     let relay = relay!(db, ACCOUNTS, judge; retention(keeping)).spawn();
     let kept = async || db.count("state = 'delivered'").await;
     eventually(LONG, kept, |kept| *kept == 2).await;
-    assert_eq!(routes(&db).await[0].held_up, 0);
+    assert_eq!(routes(&db).await[0].blocked_keys, 0);
     relay.shutdown().await.expect("stops");
 }
 
@@ -162,14 +166,14 @@ async fn a_blocked_key_is_counted_once_and_names_its_failed_message(db: Db) {
     let judge = Judge::new(Duration::ZERO, |_, _, _| Err(HandlerError::retry("no")));
     let (first, second) = (publish_change(&db, 1).await, publish_change(&db, 2).await);
     let relay = relay!(db, ACCOUNTS, judge; backoff(secs(3_600), secs(3_600)), jitter(0.0)).spawn();
-    let held_up = Standing::HeldUp {
+    let blocked = Standing::Blocked {
         by: first,
         is_dead: false,
     };
     eventually(
         LONG,
         || standing(&db, second),
-        |standing| *standing == held_up,
+        |standing| *standing == blocked,
     )
     .await;
     has_a_live_relay(&db).await;
@@ -188,15 +192,16 @@ async fn a_blocked_key_is_counted_once_and_names_its_failed_message(db: Db) {
     ))
     .await;
     let counts = routes(&db).await.into_iter();
-    let counts = counts.map(|route| (route.version, route.held_up, route.failing));
+    let counts = counts.map(|route| (route.version, route.blocked_keys, route.failing));
     assert_eq!(counts.collect::<Vec<_>>(), [(1, 0, 0), (2, 1, 1)]);
-    let keys = each!(db, pool => db.outbox().held_up(pool, "lab.account").await).expect("lists");
+    let keys =
+        each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await).expect("lists");
     let keys: Vec<_> = keys
         .iter()
         .map(|key| (key.id, &*key.error, key.waiting))
         .collect();
     assert_eq!(keys, [(first, "no", 2)]);
-    assert_eq!(standing(&db, second).await, held_up);
+    assert_eq!(standing(&db, second).await, blocked);
     assert_eq!(standing(&db, first).await, Standing::Unrouted);
 }
 

@@ -1,8 +1,9 @@
 //! The traffic that relays report: current rates, the history, and the trend of a backlog.
 
 use outbox::{
-    HandlerError, Health, Stats,
-    operator::{Bottleneck, EndpointRole, Minute, Traffic, Trend},
+    HandlerError,
+    operator::{Bottleneck, EndpointRole, Minute, Stats, Traffic, Trend},
+    relay::Health,
 };
 use outbox_tests::{
     Db, Recorder,

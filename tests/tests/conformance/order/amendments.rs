@@ -1,6 +1,9 @@
 //! Dedup keys and cancellations of ordered messages.
 
-use outbox::{Cancellation, HandlerError, MessageRef, Outbox};
+use outbox::{
+    HandlerError, Outbox,
+    operator::{Cancellation, MessageRef},
+};
 use outbox_tests::{
     Db, Gate,
     accounts::{ACCOUNTS, AccountChanged, Judge, in_hand},

@@ -1,7 +1,7 @@
 //! While messages keep arriving, a relay on Postgres claims from all its lanes without a probe. The claim itself then has to notice
 //! everything that a probe would have.
 
-use outbox::{RelayHandle, Router};
+use outbox::{Router, relay::RelayHandle};
 use outbox_tests::{
     Db,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, Passing, follow},

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use outbox::{Delivery, HandlerError, RelayHandle, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, relay::RelayHandle};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database, relay,
     rng::Rng,

@@ -6,7 +6,8 @@ use std::{
 };
 
 use outbox::{
-    Delivery, HandlerError, Router, Standing, State,
+    Delivery, HandlerError, Router, State,
+    operator::Standing,
     sink::{Outgoing, Sink},
     testing::Kit,
 };
@@ -170,7 +171,7 @@ async fn a_dead_letter_blocks_its_key_in_the_other_topic(db: Db) {
     assert_eq!(steps(&recorder)["bad"], [1]);
     assert_eq!(steps(&recorder)["good"], [1, 2]);
     let blocked = || async {
-        each!(db, pool => db.outbox().held_up(pool, "lab.cancelled").await).expect("lists")
+        each!(db, pool => db.outbox().blocked_keys(pool, "lab.cancelled").await).expect("lists")
     };
     let dead = ids[0].to_string();
     eventually(LONG, blocked, |keys| {

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use outbox::{HandlerError, Health, State};
+use outbox::{HandlerError, State, relay::Health};
 use outbox_tests::{
     Db, Gate, Recorder,
     accounts::{
@@ -99,7 +99,7 @@ async fn a_failing_message_blocks_only_its_own_key(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 250).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
-        (counts.delivered, counts.retried, counts.dead),
+        (counts.delivered, counts.failed, counts.dead),
         (250, failures.load(Relaxed).into(), 0),
         "{counts:?}"
     );
@@ -130,20 +130,25 @@ async fn a_dead_letter_blocks_its_key_until_it_is_redriven(db: Db) {
         panic!("{:?}", stats.routes);
     };
     assert_eq!(
-        (&*route.topic, route.dead, route.pending(), route.held_up),
+        (
+            &*route.topic,
+            route.dead,
+            route.pending(),
+            route.blocked_keys
+        ),
         ("lab.account", 1, 5, 1)
     );
     assert!(!route.unrouted);
     let purged = each!(db, pool => db.outbox().purge(pool).dead(millis(0)).run().await);
     assert_eq!(purged.expect("purges"), 0);
-    let held_up = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
-    let held_up = held_up.expect("lists");
-    assert_eq!(held_up.len(), 1, "{held_up:?}");
+    let blocked = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await);
+    let blocked = blocked.expect("lists");
+    assert_eq!(blocked.len(), 1, "{blocked:?}");
     assert_eq!(
-        (held_up[0].key.as_deref(), held_up[0].waiting),
+        (blocked[0].key.as_deref(), blocked[0].waiting),
         (Some("a"), 5)
     );
-    assert_eq!((held_up[0].id, &*held_up[0].error), (dead[0].id, "never"));
+    assert_eq!((blocked[0].id, &*blocked[0].error), (dead[0].id, "never"));
     relay.shutdown().await.expect("stops");
 
     let judge = Judge::content();
@@ -232,7 +237,7 @@ async fn an_ordered_message_gets_all_its_attempts(db: Db) {
         relay!(db, ACCOUNTS, judge; max_attempts(20), backoff(millis(1), millis(1))).spawn();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.delivered, counts.retried), (1, 19), "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (1, 19), "{counts:?}");
 }
 
 #[outbox::handler(rate = "20/s")]
@@ -249,8 +254,8 @@ async fn an_ordered_drain_respects_the_rate_limit_and_ends(db: Db) {
 async fn a_drain_ends_where_a_key_waits_for_a_newer_build(db: Db) {
     change(&db, &["a"], 1..=2).await;
     let judge = Judge::new(millis(0), |_, _, _| Err(HandlerError::retry("not now")));
-    let held_up = relay!(db, ACCOUNTS, judge).drain().await.expect("drains");
-    assert!(held_up.retried > 0, "{held_up:?}");
+    let blocked = relay!(db, ACCOUNTS, judge).drain().await.expect("drains");
+    assert!(blocked.failed > 0, "{blocked:?}");
     db.execute("UPDATE outbox SET version = 2, retry_at = NULL WHERE attempts > 0")
         .await;
     let judge = Judge::content();
@@ -317,7 +322,7 @@ async fn an_unordered_relay_delivers_a_topic_after_unorder(db: Db) {
     });
     db.publish_all(&tasks.collect::<Vec<_>>()).await;
     let relay = relay!(db, FAILING, Judge::content()).spawn();
-    let failed = async || relay.counts().dead + relay.counts().retried;
+    let failed = async || relay.counts().dead + relay.counts().failed;
     eventually(LONG, failed, |failed| *failed == 2).await;
     relay.shutdown().await.expect("stops");
 
@@ -348,7 +353,7 @@ async fn a_sink_gets_one_message_of_a_key_at_a_time(db: Db) {
     let relay = relay!(db, ACCOUNTS_LEAVE, broker.state(); backoff(millis(50), millis(50))).spawn();
     eventually(LONG, async || judge.count(), |count| *count == 300).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.delivered, counts.retried), (300, 2), "{counts:?}");
+    assert_eq!((counts.delivered, counts.failed), (300, 2), "{counts:?}");
     assert_eq!(judge.done(), in_order(&ACCOUNTS_10, 30));
     assert_eq!(judge.violations(), Vec::<String>::new());
     let calls = broker.calls();

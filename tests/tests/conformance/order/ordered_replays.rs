@@ -2,7 +2,10 @@
 
 use std::time::SystemTime;
 
-use outbox::{HandlerError, Outboxes, Retention};
+use outbox::{
+    HandlerError,
+    relay::{Outboxes, Retention},
+};
 use outbox_tests::{
     Db,
     accounts::{AccountChanged, Judge, change},
@@ -39,7 +42,7 @@ async fn keep_two_versions(db: &Db) {
     assert_eq!(drained(&relay).await.delivered, 40);
 }
 
-fn replay_to_newer(db: &Db) -> outbox::Bulk {
+fn replay_to_newer(db: &Db) -> outbox::operator::Bulk {
     each!(db, pool => db.outbox().replay(pool, "lab.account@newer", SystemTime::UNIX_EPOCH))
 }
 

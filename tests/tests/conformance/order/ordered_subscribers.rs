@@ -8,7 +8,7 @@ use std::{
     time::SystemTime,
 };
 
-use outbox::{HandlerError, Retention, State};
+use outbox::{HandlerError, State, relay::Retention};
 use outbox_tests::{
     Db, Gate,
     accounts::{ACCOUNTS_10, AccountChanged, Judge, change, in_hand},
@@ -86,12 +86,12 @@ async fn each_subscriber_is_ordered_independently(db: Db) {
     change(&db, &ACCOUNTS_10, 11..=20).await;
     handled(&readers, [183, 200, 200]).await;
     assert_eq!(readers.audit.0.done()["d"], [1, 2, 3]);
-    let dead = each!(db, pool => db.outbox().held_up(pool, "lab.account@audit").await);
+    let dead = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account@audit").await);
     let [dead] = &dead.expect("lists")[..] else {
         panic!("one key is held up");
     };
     assert_eq!((dead.key.as_deref(), dead.waiting), (Some("d"), 16));
-    let of_all = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
+    let of_all = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await);
     assert_eq!(of_all.expect("lists"), std::slice::from_ref(dead));
     assert_eq!(dead.topic, "lab.account@audit");
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive(dead.id).await);
@@ -298,9 +298,9 @@ async fn a_transfer_includes_blocked_keys_and_their_queues(db: Db) {
     drained(&relay).await;
     assert_eq!(readers.counts(), [7, 0, 0]);
     drop(relay);
-    let handed_over =
-        each!(db, pool => db.outbox().hand_over(pool, "lab.account@audit", "books").await);
-    assert_eq!(handed_over.expect("hands over"), 8);
+    let transferred =
+        each!(db, pool => db.outbox().transfer(pool, "lab.account@audit", "books").await);
+    assert_eq!(transferred.expect("hands over"), 8);
     let relay = relay!(db, BOOKS, readers).spawn();
     change(&db, &["a", "b", "c"], 6..=6).await;
     handled(&readers, [7, 1, 0]).await;

@@ -1,6 +1,6 @@
 //! A relay whose type for an ordered topic lacks `ordered` neither breaks the order nor leaves messages waiting unnoticed.
 
-use outbox::{Health, State};
+use outbox::{State, relay::Health};
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, Judge, change},

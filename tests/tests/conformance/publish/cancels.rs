@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use outbox::{Cancellation, MessageRef, Rescheduling};
+use outbox::operator::{Cancellation, MessageRef, Rescheduling};
 use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{OtherTask, TASK, TASKS, Task},
@@ -122,7 +122,7 @@ async fn a_message_is_cancelled_by_its_dedup_key(db: Db) {
     assert!(db.row(kept.id).await.is_some());
     // The dedup key can be used again.
     let again = publish("inv-2").await;
-    assert_eq!(again.fate, outbox::Fate::New);
+    assert_eq!(again.fate, outbox::publish::Fate::New);
     // Publishing a duplicate identifies the message that is already stored.
     let duplicate = publish("inv-1").await;
     assert_ne!(duplicate.id, kept.id);
@@ -238,12 +238,12 @@ async fn rescheduling_ends_a_backoff_immediately(db: Db) {
 async fn a_released_message_can_be_postponed(db: Db) {
     // A relay crashed while it held the message, and the next relay stopped before it could start the handler.
     let expired = db.ago(secs(1));
-    let given_back = [
+    let released = [
         ("unsettled", "1"),
         ("attempts", "1"),
         ("leased_until", &*expired),
     ];
-    let id = insert(&db, "given back", &given_back).await;
+    let id = insert(&db, "given back", &released).await;
     assert_eq!(
         reschedule(&db, id, secs(3_600)).await,
         Rescheduling::Rescheduled

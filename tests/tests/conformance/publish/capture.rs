@@ -82,7 +82,7 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
             .dedup_key("once")
             .to(&outbox);
         let published = publication.publish(&mut tx).await.expect("publishes");
-        assert_eq!(published.fate == outbox::Fate::New, fresh);
+        assert_eq!(published.fate == outbox::publish::Fate::New, fresh);
     }
     tx.commit().await;
 
@@ -160,7 +160,7 @@ async fn a_busy_life(db: &Db) -> Vec<Uuid> {
     tx.rollback().await;
     let recorder = Recorder::new(|call: outbox_tests::Call| async move {
         match call.name.as_str() {
-            "doomed" => Err(outbox::HandlerError::cancel("as it was meant to")),
+            "doomed" => Err(outbox::HandlerError::dead_letter("as it was meant to")),
             _ => Ok(()),
         }
     });

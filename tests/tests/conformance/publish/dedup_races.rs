@@ -1,6 +1,6 @@
 //! Two transactions that publish the same dedup keys or ids concurrently. SQLite has a single writer, so it has no such race.
 
-use outbox::Fate;
+use outbox::publish::Fate;
 use outbox_tests::{
     Db, on_every_database,
     recorder::Task,
@@ -76,7 +76,7 @@ async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     let again = publication.publish(&mut later).await;
     later.commit().await;
     if let Some(again) = unless_snapshot_is_stale(&db, again).await {
-        let state = outbox::MessageState::Pending;
+        let state = outbox::operator::MessageState::Pending;
         assert_eq!(again.fate, Fate::Duplicate { id, state });
     }
     assert_eq!(db.count("dedup_key = 'once'").await, 1);
@@ -131,7 +131,7 @@ async fn an_id_is_a_duplicate_while_its_message_is_fanned_out(db: Db) {
     let again = within(LONG, again).await.expect("the task ends");
     // The search for the id has started a snapshot.
     if let Some(again) = unless_snapshot_is_stale(&db, again).await {
-        let state = outbox::MessageState::Pending;
+        let state = outbox::operator::MessageState::Pending;
         assert_eq!(again.fate, Fate::Duplicate { id, state });
     }
     assert_eq!(db.count("subscriber = ''").await, 0);
@@ -194,7 +194,7 @@ async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {
             .expect("the task ends")
             .expect("publishes");
         if commits {
-            let state = outbox::MessageState::Pending;
+            let state = outbox::operator::MessageState::Pending;
             assert_eq!(
                 loser.fate,
                 Fate::Duplicate {

@@ -3,7 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use outbox::{
-    Cancellation, Delivery, HandlerError, Retention, Router, Standing, State, testing::Kit,
+    Delivery, HandlerError, Router, State,
+    operator::{Cancellation, Standing},
+    relay::Retention,
+    testing::Kit,
 };
 use outbox_tests::{
     Db, Gate, Recorder, each, eventually, on_every_database,
@@ -140,7 +143,7 @@ async fn subscribers_get_a_message_once_and_a_replay_skips_it(db: Db) {
 async fn a_cancel_and_an_erasure_free_the_key(db: Db) {
     assert!(publish(&db, "ann").await);
     let (message, mut tx) = (
-        outbox::MessageRef::dedup_key::<Task>("ann"),
+        outbox::operator::MessageRef::dedup_key::<Task>("ann"),
         db.begin().await,
     );
     let cancelled = db.outbox().cancel(message, &mut tx).await;

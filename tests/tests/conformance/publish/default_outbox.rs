@@ -1,7 +1,8 @@
 //! A program sets its default outbox. The default belongs to the process, so a test that sets it needs one of its own.
 
 use outbox::{
-    Outbox, Relay, Seal, SealError, Sealed,
+    Outbox, Relay,
+    seal::{Seal, SealError, Sealed},
     testing::{self, Kit},
 };
 use outbox_tests::{

@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
-use outbox::{Delivery, Inbox, Relay, operator::Correction};
+use outbox::{Delivery, Relay, inbox::Inbox, operator::Correction};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{OtherTask, TASKS, Task},

@@ -1,6 +1,6 @@
 //! Enums of messages: each event is published as the message of its variant.
 
-use outbox::{Fate, Outbox, Publish};
+use outbox::{Outbox, Publish, publish::Fate};
 use outbox_tests::{
     Db, Recorder, on_every_database,
     recorder::{ALL, OTHER_TASK, OtherTask, TASK, Task},

@@ -2,7 +2,10 @@
 
 use std::time::SystemTime;
 
-use outbox::{Fate, MessageRef, Rescheduling};
+use outbox::{
+    operator::{MessageRef, Rescheduling},
+    publish::Fate,
+};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASK, TASKS, Task},

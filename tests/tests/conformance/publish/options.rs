@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use outbox::{Delivery, Fate, FromDelivery, Relay, State};
+use outbox::{Delivery, Relay, State, handle::FromDelivery, publish::Fate};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task, run_task},
@@ -178,14 +178,14 @@ async fn shutdown_without_grace_releases_messages_that_have_not_started(db: Db) 
     db.publish_all(&Task::numbered(6)).await;
     let running = relay!(
         db, TASKS, recorder;
-        concurrency(2), window(6), grace(Duration::ZERO), lease(Duration::from_secs(600))
+        concurrency(2), prefetch(6), grace(Duration::ZERO), lease(Duration::from_secs(600))
     )
     .spawn();
     recorder.started(2).await;
     outbox_tests::eventually(LONG, || db.count("state = 'processing'"), |held| *held == 6).await;
     let counts = within(LONG, running.shutdown()).await.expect("stops");
     assert_eq!(
-        (counts.claimed, counts.delivered, counts.given_back),
+        (counts.claimed, counts.delivered, counts.released),
         (6, 0, 4),
         "{counts:?}"
     );

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use outbox::{DeadLetters, Publish, State, testing::Kit};
+use outbox::{Publish, State, operator::DeadLetters, testing::Kit};
 use outbox_tests::{
     Db, Rng, Tx, each, on_every_database, relay, scaled,
     wait::{LONG, within},

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use outbox::{Fate, MessageState};
+use outbox::{operator::MessageState, publish::Fate};
 use outbox_tests::{
     Db, Recorder, on_every_database,
     recorder::{ALL, OtherTask, TASK, TASKS, Task},
@@ -511,7 +511,7 @@ async fn a_row_that_a_trigger_skips_is_an_error(db: Db) {
     .await;
     let (unwanted, wanted) = (Task::named("unwanted"), Task::named("wanted"));
     let outbox = db.outbox();
-    let batches: [Vec<outbox::Publication<'_>>; 3] = [
+    let batches: [Vec<outbox::publish::Publication<'_>>; 3] = [
         vec![unwanted.publication()],
         vec![wanted.publication(), unwanted.publication()],
         vec![unwanted.publication().id(Uuid::now_v7())],

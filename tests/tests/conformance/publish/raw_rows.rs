@@ -114,7 +114,7 @@ async fn a_row_that_cannot_be_deleted_is_marked_delivered_and_frees_its_slot(db:
     db.refuse_deletes().await;
     let ids = db.publish_all(&Task::numbered(4)).await;
     let recorder = Recorder::succeeding();
-    let running = relay!(db, TASKS, recorder; concurrency(2), window(2)).spawn();
+    let running = relay!(db, TASKS, recorder; concurrency(2), prefetch(2)).spawn();
     // A row that cannot be deleted is marked as delivered instead. That frees its slot, so all four messages are handled.
     for id in &ids {
         in_state(&db, *id, "delivered").await;

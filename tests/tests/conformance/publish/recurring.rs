@@ -5,7 +5,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use outbox::{Delivery, HandlerError, Health, Schedule, State, Tick, schedule, testing::Kit};
+use outbox::{
+    Delivery, HandlerError, Schedule, State, Tick, relay::Health, schedule, testing::Kit,
+};
 use outbox_tests::{
     Db, Recorder, eventually,
     keys::Keys,

@@ -2,7 +2,11 @@
 
 use std::collections::HashMap;
 
-use outbox::{HandlerError, Publication, Replacement, testing::Kit};
+use outbox::{
+    HandlerError,
+    publish::{Publication, Replacement},
+    testing::Kit,
+};
 use outbox_tests::{
     Db, Gate, Recorder,
     accounts::AccountChanged,

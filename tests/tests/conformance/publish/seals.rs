@@ -385,5 +385,5 @@ async fn a_seal_that_panics_costs_no_attempt(db: Db) {
     let outbox = Keys::named("panics").outbox(&db);
     let id = db.publish_to(&outbox, &Task::named("task")).await.id;
     let counts = drained(&relay!(db, TASKS, Recorder::succeeding(); outbox(&outbox))).await;
-    assert_eq!((counts.given_back, row(&db, id).await.attempts), (1, 0));
+    assert_eq!((counts.released, row(&db, id).await.attempts), (1, 0));
 }

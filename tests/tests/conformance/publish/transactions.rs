@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use outbox::Fate;
+use outbox::publish::Fate;
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{OtherTask, TASKS, Task},

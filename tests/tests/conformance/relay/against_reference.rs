@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use outbox::{Cancellation, Fate, HandlerError};
+use outbox::{HandlerError, operator::Cancellation, publish::Fate};
 use outbox_model::row::{After, End, Event, Row, Rules, State};
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, on_every_database,
@@ -268,7 +268,7 @@ impl Story {
         async move {
             relay!(db, TASKS, recorder;
                 max_attempts(max_attempts), backoff(secs(3600), secs(3600)), jitter(0.0), lease(secs(600)),
-                window(window), concurrency(window))
+                prefetch(window), concurrency(window))
         }
     }
 
@@ -305,7 +305,7 @@ impl Story {
                 let recorder = Recorder::new(|_| std::future::pending());
                 // A relay with room could have a claim on its way to the server, which would take the next step's message.
                 let relay = relay!(db, TASKS, recorder;
-                    max_attempts(max_attempts), lease(secs(600)), window(running), concurrency(running));
+                    max_attempts(max_attempts), lease(secs(600)), prefetch(running), concurrency(running));
                 let handle = relay.spawn();
                 recorder.started(running).await;
                 std::mem::forget(handle);
@@ -498,7 +498,7 @@ fn scripted(script: HashMap<String, End>) -> Recorder {
             match end {
                 Some(End::Delivered) => Ok(()),
                 Some(End::Failed) => Err(HandlerError::retry("failed")),
-                Some(End::Cancelled) => Err(HandlerError::cancel("cancelled")),
+                Some(End::Cancelled) => Err(HandlerError::dead_letter("cancelled")),
                 None => panic!("{} was not to be delivered", call.name),
             }
         }

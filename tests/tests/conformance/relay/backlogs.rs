@@ -55,7 +55,7 @@ async fn other_topic_goes_on(db: &Db) {
 
 async fn a_relay_yields_a_contended_backlog_and_serves_its_other_topics(db: Db) {
     let others = crowded(&db).await;
-    let relay = relay!(db, ALL, Recorder::succeeding(); window(WINDOW), lease(secs(600))).spawn();
+    let relay = relay!(db, ALL, Recorder::succeeding(); prefetch(WINDOW), lease(secs(600))).spawn();
     let left = after_first_claim(&db).await;
     other_topic_goes_on(&db).await;
     assert_eq!(db.count("state = 'pending'").await, left);
@@ -82,7 +82,7 @@ async fn a_relay_with_a_small_prefetch_also_yields_a_backlog(db: Db) {
             }
         }
     });
-    let relay = relay!(db, ALL, recorder; window(HELD as usize), lease(secs(600))).spawn();
+    let relay = relay!(db, ALL, recorder; prefetch(HELD as usize), lease(secs(600))).spawn();
     let left = BACKLOG - HELD;
     eventually(LONG, || db.count("1 = 1"), |rows| *rows <= left + RUNNING).await;
     other_topic_goes_on(&db).await;
@@ -95,7 +95,7 @@ async fn a_relay_with_a_small_prefetch_also_yields_a_backlog(db: Db) {
 
 async fn hanging_claims_block_other_relays_for_at_most_one_lease(db: Db) {
     let others = crowded(&db).await;
-    let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(2))).spawn();
+    let relay = relay!(db, TASKS, Recorder::succeeding(); prefetch(WINDOW), lease(secs(2))).spawn();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     others.rollback().await;
@@ -115,7 +115,7 @@ async fn a_small_claim_detects_a_contended_backlog(db: Db) {
 
 async fn a_drain_does_not_yield_a_backlog(db: Db) {
     let others = crowded(&db).await;
-    let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(600)));
+    let relay = relay!(db, TASKS, Recorder::succeeding(); prefetch(WINDOW), lease(secs(600)));
     within(LONG, relay.drain()).await.expect("drains");
     assert_eq!(db.count("1 = 1").await, 0);
     others.rollback().await;
@@ -129,7 +129,7 @@ async fn a_relay_that_yielded_goes_idle_once_the_backlog_is_gone(db: Db) {
     let others = crowded(&db).await;
     let recorder = Recorder::succeeding();
     let relay =
-        relay!(db, TASKS, recorder; window(WINDOW), lease(secs(600)), poll_interval(millis(200)))
+        relay!(db, TASKS, recorder; prefetch(WINDOW), lease(secs(600)), poll_interval(millis(200)))
             .spawn();
     after_first_claim(&db).await;
     let more_probes = async |more| {

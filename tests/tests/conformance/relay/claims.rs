@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{HandlerError, RelayHandle};
+use outbox::{HandlerError, relay::RelayHandle};
 use outbox_tests::{
     Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, OTHER_TASKS, OtherTask, TASK, TASKS, Task},
@@ -65,7 +65,7 @@ async fn a_burst_after_stale_statistics_is_claimed_exactly(db: Db) {
                 }
             }
         });
-        let running = relay!(db, TASKS, recorder; concurrency(10), window(10)).spawn();
+        let running = relay!(db, TASKS, recorder; concurrency(10), prefetch(10)).spawn();
         recorder.started(10).await;
         assert_eq!(
             db.count("state = 'processing'").await,
@@ -97,7 +97,7 @@ async fn relays_share_a_burst_without_overlap(db: Db) {
     });
     let mut running = Vec::new();
     for _ in 0..4 {
-        running.push(relay!(db, TASKS, recorder; concurrency(5), window(10)).spawn());
+        running.push(relay!(db, TASKS, recorder; concurrency(5), prefetch(10)).spawn());
     }
     all_delivered(&db).await;
     let mut claimed = 0;
@@ -189,7 +189,7 @@ async fn the_prefetch_limit_bounds_the_rows_that_a_relay_claims(db: Db) {
             }
         }
     });
-    let running = relay!(db, ALL, recorder; concurrency(4), window(16)).spawn();
+    let running = relay!(db, ALL, recorder; concurrency(4), prefetch(16)).spawn();
     eventually(
         LONG,
         || async {
@@ -286,7 +286,7 @@ async fn the_earliest_due_are_claimed_first_and_started_in_order(db: Db) {
             let recorder = Recorder::succeeding();
             within(
                 LONG,
-                relay!(db, TASKS, recorder; concurrency(1), window(8)).drain(),
+                relay!(db, TASKS, recorder; concurrency(1), prefetch(8)).drain(),
             )
             .await
             .expect("drains");
@@ -372,7 +372,7 @@ async fn a_flood_of_one_topic_does_not_starve_another(db: Db) {
         tokio::time::sleep(millis(1)).await;
         Ok(())
     });
-    let running = relay!(db, ALL, recorder; concurrency(8), window(window)).spawn();
+    let running = relay!(db, ALL, recorder; concurrency(8), prefetch(window)).spawn();
     let started =
         |calls: &Vec<outbox_tests::Call>| calls.iter().position(|call| call.name == "errand");
     let calls = eventually(
@@ -418,7 +418,7 @@ async fn an_expired_lease_behind_many_live_ones_is_found(db: Db) {
     .await;
 
     let recorder = Recorder::succeeding();
-    let running = relay!(db, TASKS, recorder; window(8), concurrency(8)).spawn();
+    let running = relay!(db, TASKS, recorder; prefetch(8), concurrency(8)).spawn();
     delivered(&db, expired).await;
     running.shutdown().await.expect("stops");
     let calls = recorder.calls();
@@ -489,7 +489,7 @@ async fn an_expired_lease_is_found_under_load(db: Db) {
         tokio::time::sleep(millis(10)).await;
         Ok(())
     });
-    let running = relay!(db, TASKS, recorder; concurrency(16), window(64)).spawn();
+    let running = relay!(db, TASKS, recorder; concurrency(16), prefetch(64)).spawn();
     // The lease expires after the relay's first probe, which would find it even in a relay that never probes under load.
     recorder.started(1).await;
     db.execute(&format!(

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use outbox::{Health, RelayHandle};
+use outbox::relay::{Health, RelayHandle};
 use outbox_tests::{
     Db, Recorder, Server,
     accounts::{ACCOUNTS, Judge, change},

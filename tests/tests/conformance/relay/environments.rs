@@ -1,6 +1,9 @@
 //! Relays do not deliver from the tables of another environment, so that a restored copy sends no messages.
 
-use outbox::{Health, Outbox, RelayHandle};
+use outbox::{
+    Outbox,
+    relay::{Health, RelayHandle},
+};
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, Judge, change},

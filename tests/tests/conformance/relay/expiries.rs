@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox::{Delivery, HandlerError, Outgoing, Rescheduling, State, testing::Kit};
+use outbox::{Delivery, HandlerError, State, operator::Rescheduling, sink::Outgoing, testing::Kit};
 use outbox_tests::{
     Db, Gate, Recorder,
     broker::{Broker, FORWARDS},
@@ -314,7 +314,7 @@ async fn a_rescheduled_message_expires_by_its_new_time(db: Db) {
         let published = db.publish(&keyed.dedup_key("k").delay(MINUTE)).await;
         assert!(!published.is_duplicate());
         advance(&kit, 5 * MINUTE).await;
-        let by_key = outbox::MessageRef::dedup_key::<Task>("k");
+        let by_key = outbox::operator::MessageRef::dedup_key::<Task>("k");
         for message in [by_id, by_key] {
             // Reschedule twice. The second call determines the result.
             for delay in [MINUTE, 60 * MINUTE] {

@@ -67,7 +67,7 @@ async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>)
 
     assert_eq!(counts.lease_lost, 1, "the loss is counted: {counts:?}");
     assert_eq!(
-        (counts.delivered, counts.retried, counts.dead),
+        (counts.delivered, counts.failed, counts.dead),
         (0, 0, 0),
         "no settle was accepted: {counts:?}"
     );
@@ -85,7 +85,7 @@ fn failure() -> Result<(), HandlerError> {
 }
 
 fn give_up() -> Result<(), HandlerError> {
-    Err(HandlerError::cancel("too late"))
+    Err(HandlerError::dead_letter("too late"))
 }
 
 /// The changes that a newer claim by another relay makes to a row.

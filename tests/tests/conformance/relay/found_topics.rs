@@ -1,6 +1,6 @@
 //! Relays whose topics are known only at run time.
 
-use outbox::{Forwards, Relay};
+use outbox::{Relay, sink::Forwards};
 use outbox_tests::{Db, broker::Broker, each, eventually, on_every_database, wait::LONG};
 
 use crate::support::all_delivered;

@@ -67,7 +67,7 @@ async fn messages_claimed_ahead_are_released_when_the_handler_becomes_slow(db: D
     let relay = relay!(db, TASKS, recorder; concurrency(4), poll_interval(HARDLY_EVER)).spawn();
     eventually(
         LONG,
-        || async { relay.counts().given_back },
+        || async { relay.counts().released },
         |released| *released > 0,
     )
     .await;
@@ -75,7 +75,7 @@ async fn messages_claimed_ahead_are_released_when_the_handler_becomes_slow(db: D
     gate.open();
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    assert!(counts.given_back < 400, "no message circles: {counts:?}");
+    assert!(counts.released < 400, "no message circles: {counts:?}");
     assert!(
         recorder
             .calls()

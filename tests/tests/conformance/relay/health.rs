@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use outbox::{Health, Trouble};
+use outbox::relay::{Degradation, Health};
 use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     proxy::Proxy,
@@ -23,7 +23,7 @@ on_every_database! {
 }
 
 /// Waits until the relay is degraded, and returns the causes.
-async fn troubles(health: impl Fn() -> Health) -> Vec<Trouble> {
+async fn troubles(health: impl Fn() -> Health) -> Vec<Degradation> {
     let degraded = |health: &Health| matches!(health, Health::Degraded(_));
     match eventually(LONG, || async { health() }, degraded).await {
         Health::Degraded(troubles) => troubles,

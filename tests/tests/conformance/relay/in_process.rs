@@ -1,6 +1,6 @@
 //! Databases without notifications, where a publish wakes the relay in its own process. The regular poll never comes in these tests.
 
-use outbox::{HandlerError, RelayHandle};
+use outbox::{HandlerError, relay::RelayHandle};
 use outbox_tests::{
     Call, Db, Recorder,
     accounts::{ACCOUNTS, AccountChanged, Judge, Passing},

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use outbox::{Counts, HandlerError};
+use outbox::{HandlerError, relay::Counts};
 use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
@@ -99,9 +99,9 @@ async fn waiting_rows_are_renewed_too(db: Db) {
         Ok(())
     });
     db.publish_all(&Task::numbered(4)).await;
-    let one = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), window(8)).spawn();
+    let one = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), prefetch(8)).spawn();
     recorder.started(1).await;
-    let other = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), window(8)).spawn();
+    let other = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), prefetch(8)).spawn();
     all_delivered(&db).await;
     let counts = one.shutdown().await.expect("stops");
     let others = other.shutdown().await.expect("stops");

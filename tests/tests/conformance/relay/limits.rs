@@ -148,7 +148,7 @@ async fn hold_up_no_other(db: Db, window: usize) {
     // Enough waiting tasks to fill both the prefetch and the concurrency slots.
     db.publish_all(&Task::numbered(50)).await;
     let relay =
-        relay!(db, TWO_AT_ONCE, counting.recorder(); concurrency(4), window(window)).spawn();
+        relay!(db, TWO_AT_ONCE, counting.recorder(); concurrency(4), prefetch(window)).spawn();
     eventually(
         LONG,
         || async { counting.running() },
@@ -350,7 +350,7 @@ async fn a_relay_at_its_concurrency_limit_does_not_busy_poll(db: Db) {
     db.publish_all(&Task::numbered(200)).await;
     let relay = relay!(
         db, FIVE_HUNDRED_A_SECOND, counting.recorder();
-        concurrency(4), window(256), poll_interval(secs(1))
+        concurrency(4), prefetch(256), poll_interval(secs(1))
     )
     .spawn();
     eventually(

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use outbox::{HandlerError, ListenerAddress};
+use outbox::{HandlerError, relay::ListenerAddress};
 use outbox_tests::{
     Call, Db, Recorder, each, eventually, on_every_database,
     proxy::Proxy,
@@ -102,7 +102,7 @@ async fn a_redrive_notifies_the_relay(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
             "heard" => Ok(()),
-            _ => Err(HandlerError::cancel("refused")),
+            _ => Err(HandlerError::dead_letter("refused")),
         }
     });
     let relay =

@@ -9,7 +9,10 @@ use std::{
     time::Instant,
 };
 
-use outbox::{Delivery, HandlerError, Health, Outbox, Outboxes, Retention, Router, State};
+use outbox::{
+    Delivery, HandlerError, Outbox, Router, State,
+    relay::{Health, Outboxes, Retention},
+};
 use outbox_tests::{
     Db, Gate, Recorder, Server,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},

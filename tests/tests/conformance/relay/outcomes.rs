@@ -216,7 +216,7 @@ async fn a_value_that_panics_as_it_is_dropped_costs_one_attempt(db: Db) {
     assert_eq!((recorder.starts(held), recorder.starts(thrown)), (2, 2));
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
-        (counts.retried, counts.delivered, counts.lease_lost),
+        (counts.failed, counts.delivered, counts.lease_lost),
         (2, 2, 0),
         "{counts:?}"
     );
@@ -233,7 +233,7 @@ async fn a_handler_that_never_returns_is_timed_out(db: Db) {
     assert_eq!(
         (
             recorder.starts(id),
-            counts.retried,
+            counts.failed,
             counts.dead,
             counts.lease_lost
         ),
@@ -294,7 +294,7 @@ async fn a_row_that_cannot_be_settled_does_not_fail_its_batch(db: Db) {
                 gate.pass().await;
                 match (call.name.as_str(), call.number % 2) {
                     ("cursed", _) => Err(HandlerError::retry("cursed")),
-                    (_, 0) => Err(HandlerError::cancel("given up")),
+                    (_, 0) => Err(HandlerError::dead_letter("given up")),
                     _ => Ok(()),
                 }
             }

@@ -34,7 +34,7 @@ async fn a_drain_delivers_due_messages_and_returns(db: Db) {
     let recorder = Recorder::succeeding();
     let counts = within(
         LONG,
-        relay!(db, ALL, recorder; concurrency(8), window(64)).drain(),
+        relay!(db, ALL, recorder; concurrency(8), prefetch(64)).drain(),
     )
     .await
     .expect("drains");
@@ -54,7 +54,7 @@ async fn a_drain_delivers_due_messages_and_returns(db: Db) {
         .expect("drains");
     assert_eq!(
         counts,
-        outbox::Counts::default(),
+        outbox::relay::Counts::default(),
         "there is nothing left to do"
     );
 }
@@ -102,7 +102,7 @@ async fn a_drain_does_not_retry_failed_messages(db: Db) {
     let relay = relay!(db, TASKS, recorder; backoff(secs(60), secs(60)), jitter(0.0));
     let counts = within(LONG, relay.drain()).await.expect("drains");
     assert_eq!(
-        (counts.delivered, counts.retried, recorder.calls().len()),
+        (counts.delivered, counts.failed, recorder.calls().len()),
         (5, 5, 10)
     );
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use outbox::{Decision, HandlerError, ResultExt as _, State};
+use outbox::{HandlerError, ResultExt as _, State, handle::Decision};
 use outbox_tests::{
     Call, Db, Recorder, Row, on_every_database,
     recorder::{TASKS, Task},
@@ -47,7 +47,7 @@ async fn a_message_that_always_fails_is_dead_lettered_after_max_attempts(db: Db)
     let counts = running.shutdown().await.expect("stops");
     assert_eq!(recorder.starts(id), 5, "exactly five starts");
     assert_eq!(
-        (counts.retried, counts.dead, counts.delivered),
+        (counts.failed, counts.dead, counts.delivered),
         (4, 1, 0),
         "{counts:?}"
     );
@@ -189,16 +189,14 @@ async fn retry_after_replaces_the_backoff_but_not_the_limit(db: Db) {
 }
 
 async fn cancel_dead_letters_immediately_with_its_reason(db: Db) {
-    let recorder = Recorder::new(|_| async { Err(HandlerError::cancel("the account is closed")) });
+    let recorder =
+        Recorder::new(|_| async { Err(HandlerError::dead_letter("the account is closed")) });
     let id = db.publish(&Task::named("pointless")).await.id;
     let counts = within(LONG, relay!(db, TASKS, recorder).drain())
         .await
         .expect("drains");
     let dead = row(&db, id).await;
-    assert_eq!(
-        (counts.dead, counts.retried, recorder.starts(id)),
-        (1, 0, 1)
-    );
+    assert_eq!((counts.dead, counts.failed, recorder.starts(id)), (1, 0, 1));
     assert_eq!(
         (dead.state.as_str(), dead.attempts, dead.texts()),
         ("dead", 1, vec!["the account is closed"])
@@ -211,7 +209,7 @@ async fn a_handler_error_carries_its_retry_decision(db: Db) {
     }
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
-            "cancelled" => refused().or_cancel()?,
+            "cancelled" => refused().or_dead_letter()?,
             "later" => refused().or_retry_after(secs(1_000))?,
             _ => refused()?,
         }
@@ -326,10 +324,10 @@ async fn the_last_ten_failures_are_kept(db: Db) {
 async fn any_text_of_an_error_can_be_stored(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         Err(match call.name.as_str() {
-            "nul" => HandlerError::cancel("before\0after"),
-            "long" => HandlerError::cancel("🦀".repeat(500_000)),
-            "odd" => HandlerError::cancel("x".to_owned() + &"🦀".repeat(500_000)),
-            _ => HandlerError::cancel("quotes ' \" \\ and \\u0000"),
+            "nul" => HandlerError::dead_letter("before\0after"),
+            "long" => HandlerError::dead_letter("🦀".repeat(500_000)),
+            "odd" => HandlerError::dead_letter("x".to_owned() + &"🦀".repeat(500_000)),
+            _ => HandlerError::dead_letter("quotes ' \" \\ and \\u0000"),
         })
     });
     let tasks = ["nul", "long", "odd", "quotes"].map(Task::named);

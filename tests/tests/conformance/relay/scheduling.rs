@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use outbox::{HandlerError, Health};
+use outbox::{HandlerError, relay::Health};
 use outbox_tests::{
     Db, Gate, Recorder, Tx,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, Passing, change},

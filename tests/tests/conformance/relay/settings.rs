@@ -33,12 +33,12 @@ async fn zero_and_absurd_values_are_refused(db: Db) {
     }
     refused![
         concurrency(0),
-        window(0),
-        window(63),
+        prefetch(0),
+        prefetch(63),
         max_attempts(0),
         max_attempts(u32::MAX),
         concurrency(100_001),
-        window(usize::MAX),
+        prefetch(usize::MAX),
         lease(Duration::ZERO),
         lease(Duration::MAX),
         poll_interval(Duration::ZERO),
@@ -72,7 +72,7 @@ async fn the_edges_of_the_range_are_accepted(db: Db) {
     let recorder = Recorder::succeeding();
     let _small = try_relay!(
         db, TASKS, recorder;
-        concurrency(1), window(1), max_attempts(1_000_000), grace(Duration::ZERO), jitter(0.0),
+        concurrency(1), prefetch(1), max_attempts(1_000_000), grace(Duration::ZERO), jitter(0.0),
         backoff(millis(1), millis(1)), poll_interval(millis(1)), handler_timeout(millis(1))
     )
     .expect("small values");

@@ -54,7 +54,7 @@ async fn a_running_handler_may_end_within_the_grace(db: Db) {
         .expect("the task ends")
         .expect("stops");
     assert_eq!(
-        (counts.delivered, counts.given_back, counts.lease_lost),
+        (counts.delivered, counts.released, counts.lease_lost),
         (3, 0, 0),
         "{counts:?}"
     );
@@ -85,7 +85,7 @@ async fn a_handler_that_outlasts_the_grace_is_retried_after_its_lease(db: Db) {
         "stopping took {took:?}, the grace was 500 ms"
     );
     assert_eq!(
-        (counts.delivered, counts.retried, counts.dead),
+        (counts.delivered, counts.failed, counts.dead),
         (0, 1, 0),
         "{counts:?}"
     );
@@ -121,7 +121,7 @@ async fn shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt(db: D
     let (gate, recorder) = Recorder::gated();
     let ids = db.publish_all(&Task::numbered(6)).await;
     let running =
-        relay!(db, TASKS, recorder; concurrency(2), window(6), grace(secs(60)), lease(secs(600)))
+        relay!(db, TASKS, recorder; concurrency(2), prefetch(6), grace(secs(60)), lease(secs(600)))
             .spawn();
     recorder.started(2).await;
     eventually(LONG, || db.count("state = 'processing'"), |held| *held == 6).await;
@@ -137,7 +137,7 @@ async fn shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt(db: D
         .expect("the task ends")
         .expect("stops");
     assert_eq!(
-        (counts.claimed, counts.delivered, counts.given_back),
+        (counts.claimed, counts.delivered, counts.released),
         (6, 2, 4),
         "{counts:?}"
     );
@@ -161,7 +161,7 @@ async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
     let (gate, recorder) = Recorder::gated();
     db.publish(&Task::named("runs")).await;
     let running =
-        relay!(db, TASKS, recorder; concurrency(1), window(4), grace(secs(60)), lease(secs(600)))
+        relay!(db, TASKS, recorder; concurrency(1), prefetch(4), grace(secs(60)), lease(secs(600)))
             .spawn();
     recorder.started(1).await;
     // This row's last claim was never settled. It waits behind the running message.
@@ -204,7 +204,7 @@ async fn a_claim_under_way_at_the_stop_loses_nothing(db: Db) {
     for round in 0..10 {
         let ids = db.publish_all(&Task::numbered(30)).await;
         let running =
-            relay!(db, TASKS, recorder; concurrency(1), window(30), lease(secs(600))).spawn();
+            relay!(db, TASKS, recorder; concurrency(1), prefetch(30), lease(secs(600))).spawn();
         tokio::time::sleep(millis(round * 2)).await;
         let counts = within(LONG, running.shutdown()).await.expect("stops");
         let left = db.rows("1 = 1").await;
@@ -214,7 +214,7 @@ async fn a_claim_under_way_at_the_stop_loses_nothing(db: Db) {
         assert!(as_before, "round {round}: {left:?}");
         assert_eq!(
             counts.claimed,
-            counts.delivered + counts.given_back,
+            counts.delivered + counts.released,
             "round {round}: {counts:?}"
         );
         assert_eq!(
@@ -250,7 +250,7 @@ async fn shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows(db: Db)
         .expect("the task ends")
         .expect("stops");
     assert_eq!(
-        (counts.claimed, counts.given_back, counts.delivered),
+        (counts.claimed, counts.released, counts.delivered),
         (5, 5, 0),
         "{counts:?}"
     );
@@ -273,7 +273,7 @@ struct Ask {
     heard: tokio::sync::oneshot::Receiver<()>,
 }
 
-type Running = tokio::task::JoinHandle<Result<outbox::Counts, outbox::Error>>;
+type Running = tokio::task::JoinHandle<Result<outbox::relay::Counts, outbox::Error>>;
 
 fn stoppable(relay: outbox::Relay<Recorder>) -> (Ask, Running) {
     let (stop, stopped) = tokio::sync::oneshot::channel();

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use outbox::Retention;
+use outbox::relay::Retention;
 use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     recorder::{TASKS, Task},

@@ -1,7 +1,8 @@
 //! Tenants are served in rotation. Otherwise their messages behave like any others.
 
 use outbox::{
-    Cancellation, Delivery, HandlerError, MessageRef, Router, Standing, State,
+    Delivery, HandlerError, Router, State,
+    operator::{Cancellation, MessageRef, Standing},
     testing::{self, Kit},
 };
 use outbox_tests::{

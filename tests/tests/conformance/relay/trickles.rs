@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use outbox::RelayHandle;
+use outbox::relay::RelayHandle;
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, ACCOUNTS_10, ACCOUNTS_TOGETHER, AccountChanged, Judge, Passing, change},

@@ -1,7 +1,8 @@
 //! The tables that the release with format 12 wrote. They add an order group, a dedup window and a source to those of format 6.
 
 use outbox::{
-    Fate, State,
+    State,
+    publish::Fate,
     source::{Options, Record},
 };
 use outbox_tests::{Db, each, on_every_database, relay, wait::secs};

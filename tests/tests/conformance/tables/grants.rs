@@ -2,7 +2,9 @@
 
 use std::time::SystemTime;
 
-use outbox::{Fate, HandlerError, Inbox, Retention, operator::Role, schedule};
+use outbox::{
+    HandlerError, inbox::Inbox, operator::Role, publish::Fate, relay::Retention, schedule,
+};
 use outbox_tests::{
     Call, Db, Recorder,
     accounts::{ACCOUNTS, AccountChanged, Judge, change},
@@ -174,7 +176,7 @@ async fn the_printed_grants_cover_ordered_topics(db: Db) {
     drained(&relay!(relay, ACCOUNTS, judge)).await;
     let (operator, outbox) = (granted(&db, &[Role::Operator]).await, db.outbox());
     each!(operator, pool => {
-        assert_eq!(outbox.held_up(pool, TOPIC).await.expect("lists").len(), 1);
+        assert_eq!(outbox.blocked_keys(pool, TOPIC).await.expect("lists").len(), 1);
         outbox.pass_over(pool, TOPIC, "a").await.expect("skips");
     });
     let running = relay!(relay, ACCOUNTS, judge).spawn();
@@ -233,7 +235,7 @@ async fn subscribe_with_roles(relay: &Db, operator: &Db) {
         let outbox = operator.outbox();
         let replay = outbox.replay(pool, "lab.task@mailer", SystemTime::UNIX_EPOCH);
         replay.await.expect("replays");
-        outbox.hand_over(pool, "lab.task@mailer", "post").await.expect("hands over");
+        outbox.transfer(pool, "lab.task@mailer", "post").await.expect("hands over");
         outbox.unsubscribe(pool, "lab.task@post").await.expect("ends");
         outbox.unsubscribe_all(pool, TASK).await.expect("ends");
     });

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use outbox::{Delivery, Fate, HandlerError, MessageState, Relay, State};
+use outbox::{Delivery, HandlerError, Relay, State, operator::MessageState, publish::Fate};
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, ACCOUNTS_10, Judge, change},

@@ -6,7 +6,8 @@ use std::{
 };
 
 use outbox::{
-    Fate, Outbox, State,
+    Outbox, State,
+    publish::Fate,
     seal::{Seal, SealError, Sealed},
 };
 use outbox_tests::{Db, each, eventually, relay, wait::LONG};

@@ -8,7 +8,10 @@ use std::{
     time::Instant,
 };
 
-use outbox::{MigrationScript, Outbox, operator::TableChange};
+use outbox::{
+    Outbox,
+    operator::{MigrationScript, TableChange},
+};
 use outbox_tests::{
     Db, Recorder,
     db::BEFORE_MYSQL_SCRIPTS,

@@ -9,8 +9,10 @@ use std::{
 };
 
 use outbox::{
-    Counts, Enlist as _, HandlerError,
-    testing::{Kit, Outcome, published_to},
+    HandlerError,
+    publish::Enlist as _,
+    relay::Counts,
+    testing::{Kit, Outcome, undelivered_in},
 };
 use outbox_tests::{
     Call, Db, Recorder, each, on_every_database,
@@ -77,7 +79,7 @@ async fn another_outbox_has_a_kit_of_its_own(db: Db) {
     let delayed = order.publication().delay(secs(60));
     let id = db.publish_to(&outbox, &delayed).await.id;
     let mut tx = db.begin().await;
-    let in_this = published_to::<Order>(&outbox, &mut tx.enlist().expect("is open"))
+    let in_this = undelivered_in::<Order>(&outbox, &mut tx.enlist().expect("is open"))
         .await
         .expect("reads");
     assert_eq!(in_this, [order]);
@@ -120,7 +122,7 @@ async fn the_kit_reports_the_outcome_of_each_delivery(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
             "failing" => Err(HandlerError::retry("the bank is closed")),
-            "refused" => Err(HandlerError::cancel("no such account")),
+            "refused" => Err(HandlerError::dead_letter("no such account")),
             _ => Ok(()),
         }
     });
@@ -250,7 +252,7 @@ async fn advancing_the_clock_retries_a_message_until_it_is_dead_lettered(db: Db)
     let id = db.publish(&Task::named("hopeless")).await.id;
     for attempt in 1..=2 {
         let counts = drain(&kit).await;
-        assert_eq!((counts.retried, counts.dead), (1, 0), "attempt {attempt}");
+        assert_eq!((counts.failed, counts.dead), (1, 0), "attempt {attempt}");
         assert_eq!(drain(&kit).await.claimed, 0, "it is in backoff");
         advance(&kit, secs(60)).await;
     }

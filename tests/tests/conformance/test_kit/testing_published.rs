@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use outbox::{
-    Enlist as _, Message,
-    testing::{Undelivered, published, published_to},
+    Message,
+    publish::Enlist as _,
+    testing::{Undelivered, undelivered, undelivered_in},
 };
 use outbox_tests::{
     Db, Tx, each, on_every_database,
@@ -28,7 +29,7 @@ on_every_database! {
 /// The messages of this type that the transaction has published.
 pub(crate) async fn seen<M: Message>(db: &Db, tx: &mut Tx) -> Vec<Undelivered<M>> {
     let mut enlisted = tx.enlist().expect("a transaction is open");
-    published_to(&db.outbox(), &mut enlisted)
+    undelivered_in(&db.outbox(), &mut enlisted)
         .await
         .expect("its rows are messages")
 }
@@ -134,12 +135,12 @@ async fn the_short_form_lists_the_messages_of_a_sqlx_transaction(db: Db) {
     each!(db, pool => {
         let mut tx = pool.begin().await.expect("begins");
         bread.publish(&mut tx).await.expect("publishes");
-        assert_eq!(published::<OtherTask>(&mut tx).await.expect("reads"), [errand("bread")]);
-        assert_eq!(published::<OtherTask>(&mut *tx).await.expect("reads"), [errand("bread")]);
+        assert_eq!(undelivered::<OtherTask>(&mut tx).await.expect("reads"), [errand("bread")]);
+        assert_eq!(undelivered::<OtherTask>(&mut *tx).await.expect("reads"), [errand("bread")]);
         tx.rollback().await.expect("rolls back");
 
         let mut connection = pool.acquire().await.expect("a connection");
-        let error = published::<OtherTask>(&mut *connection).await.expect_err("no transaction is open");
+        let error = undelivered::<OtherTask>(&mut *connection).await.expect_err("no transaction is open");
         assert!(error.is_not_in_transaction(), "{error}");
     });
 }
@@ -185,7 +186,7 @@ async fn the_error_for_an_undecodable_row_names_the_field(db: Db) {
         .await;
         let mut tx = db.begin().await;
         let mut enlisted = tx.enlist().expect("a transaction is open");
-        let error = published_to::<Order>(&db.outbox(), &mut enlisted)
+        let error = undelivered_in::<Order>(&db.outbox(), &mut enlisted)
             .await
             .expect_err("it is no order");
         let id = db.rows("1 = 1").await[0].id.to_string();

@@ -88,7 +88,6 @@ async fn failed_messages_are_tried_again_at_once(db: Db) {
         (1, 1, 1),
         "{counts:?}"
     );
-    assert_eq!(counts.retried, counts.failed, "its old name");
     let dead = row(&db, hopeless).await;
     assert_eq!((dead.state.as_str(), dead.texts().len()), ("dead", 3));
 }

@@ -55,7 +55,7 @@ pub fn sqlite(pool: &sqlx::SqlitePool) {
 ///
 /// Those of the outbox.
 #[cfg(feature = "tokio-postgres-0_7")]
-pub async fn publish(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+pub async fn publish(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     let to = "somebody".to_owned();
     Sent { to }.publish(tx).await.map(drop)
 }

@@ -129,8 +129,8 @@ pub async fn on_named(
     ::core::result::Result::Ok(())
 }
 
-fn decide(_: &::std::string::String) -> ::ob::Decision {
-    ::ob::Decision::Retry
+fn decide(_: &::std::string::String) -> ::ob::handle::Decision {
+    ::ob::handle::Decision::Retry
 }
 
 #[::ob::handler(crate = ::ob)]

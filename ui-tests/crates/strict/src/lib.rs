@@ -30,7 +30,7 @@ pub mod forbidden;
 
 use std::collections::BTreeMap;
 
-use outbox::{Decision, Delivery, HandlerError, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, handle::Decision};
 
 /// The topic of [`Refunded`].
 pub const REFUNDED: &str = "payments.refunded";
@@ -132,7 +132,10 @@ pub async fn tell(
 ) -> Result<(), HandlerError> {
     std::future::ready(()).await;
     if settled.account == 0 {
-        return Err(HandlerError::cancel(format!("{name}: {}", delivery.id())));
+        return Err(HandlerError::dead_letter(format!(
+            "{name}: {}",
+            delivery.id()
+        )));
     }
     Ok(())
 }
@@ -165,7 +168,7 @@ pub static ROUTER: Router<App> =
 /// # Errors
 ///
 /// If the database refuses.
-pub async fn publish<T: outbox::Enlist + ?Sized>(
+pub async fn publish<T: outbox::publish::Enlist + ?Sized>(
     app: &App,
     events: Vec<Event>,
     tx: &mut T,
@@ -176,5 +179,5 @@ pub async fn publish<T: outbox::Enlist + ?Sized>(
     let _ = refunded.publish(tx).await?;
     let own = outbox::Publish::publication(&Own(1)).publish(tx).await?;
     let published = outbox::Outbox::default().publish_all(events, tx).await?;
-    Ok(published.len() + usize::from(own.fate == outbox::Fate::New))
+    Ok(published.len() + usize::from(own.fate == outbox::publish::Fate::New))
 }

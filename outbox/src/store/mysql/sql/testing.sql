@@ -53,7 +53,7 @@ UPDATE `outbox` SET available_at = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > UTC_TIMESTAMP(6)
     AND NOT {{ends_with_postponement(errors)}};
 
--- name: end_held_up
+-- name: end_blocked
 UPDATE `outbox` SET retry_at = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND retry_at > UTC_TIMESTAMP(6)
     AND NOT {{ends_with_postponement(errors)}};

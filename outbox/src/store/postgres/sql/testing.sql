@@ -83,7 +83,7 @@ UPDATE "public"."outbox" SET available_at = statement_timestamp()
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > statement_timestamp()
     AND NOT {{ends_with_postponement(errors)}};
 
--- name: end_held_up
+-- name: end_blocked
 UPDATE "public"."outbox" SET retry_at = statement_timestamp()
 WHERE state = 'pending' AND unsettled = 0 AND retry_at > statement_timestamp()
     AND NOT {{ends_with_postponement(errors)}};

@@ -51,7 +51,7 @@ UPDATE "main"."outbox" SET available_at = {{now}}
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > {{now}}
     AND NOT {{ends_with_postponement(errors)}};
 
--- name: end_held_up
+-- name: end_blocked
 UPDATE "main"."outbox" SET retry_at = {{now}}
 WHERE state = 'pending' AND unsettled = 0 AND retry_at > {{now}}
     AND NOT {{ends_with_postponement(errors)}};

@@ -1,10 +1,7 @@
-//! Blocked keys: keys of an ordered topic whose messages wait behind a failed message.
+//! Lets the messages of an ordered topic continue: skips the dead letter that blocks a key, or gives up the order.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::Blocker;
 use crate::{
     Error, Outbox,
     error::Context as _,
@@ -20,30 +17,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of rows that `unorder` moves in one chunk.
 const CHUNK: u32 = 1_000;
-
-/// A blocked key of an ordered topic: its first message failed, and the later ones wait behind it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-#[doc(alias = "BlockedKey")]
-pub struct HeldUpKey {
-    /// The topic or, if the key is blocked for a subscriber, the topic and subscriber, such as `accounts.changed@audit`.
-    pub topic: String,
-    /// The blocked key.
-    pub key: Option<String>,
-    /// The id of the key's first message in this topic, which has failed or waits for another topic of its order group.
-    pub id: Uuid,
-    /// Whether that message is a dead letter. If so, the key stays blocked until an operator redrives, discards or
-    /// [skips](Outbox::pass_over) the message. Otherwise, see [`blocker`](Self::blocker).
-    pub is_dead: bool,
-    /// The failed message's last error or, in an order group, the message of another topic that it waits for.
-    pub error: String,
-    /// The time of the last failure, by the database's clock.
-    pub failed_at: Option<SystemTime>,
-    /// The number of waiting messages with this key. Counting stops at 10,000.
-    pub waiting: u64,
-    /// The message that the key waits for: the message `id` or, in an order group, an earlier message of another topic.
-    pub blocker: Blocker,
-}
 
 impl Outbox {
     /// Skips the dead letter that blocks a key, so that the messages behind it are delivered. The skipped message remains a dead
@@ -61,7 +34,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`held_up`](Self::held_up).
+    /// See [`blocked`](Self::blocked_keys).
     #[doc(alias = "skip")]
     pub async fn pass_over(
         &self,
@@ -98,7 +71,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// The errors of [`held_up`](Self::held_up), and [`Error::is_config`] if a relay has some of the messages in flight, or was
+    /// The errors of [`blocked`](Self::blocked_keys), and [`Error::is_config`] if a relay has some of the messages in flight, or was
     /// killed with messages in flight and their lease has not expired yet.
     pub async fn unorder(&self, pool: &impl DatabasePool, topic: &str) -> Result<u64, Error> {
         const DOING: &str = "making messages unordered";
@@ -140,7 +113,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`held_up`](Self::held_up).
+    /// See [`blocked`](Self::blocked_keys).
     pub async fn ungroup(&self, pool: &impl DatabasePool, topic: &str) -> Result<bool, Error> {
         Error::check_topic(topic)?;
         let entry = Entry {
