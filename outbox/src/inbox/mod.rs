@@ -244,10 +244,7 @@ impl Inbox {
             let Enlisted(mut on) = enlisted?;
             let advance = async {
                 let mut is_newer = true;
-                let mut rows = key.rows(&outbox, &mut on, &keys).await?;
-                if !rows.contains(&key.sent()) {
-                    rows.push(key.sent());
-                }
+                let rows = key.rows(&outbox, &mut on, &keys).await?;
                 for row in rows {
                     is_newer &=
                         store::advance(outbox.prepared(), &mut on, &keys, row, &position).await?;

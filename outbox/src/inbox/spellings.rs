@@ -1,8 +1,7 @@
 //! The different spellings of one id.
 //!
-//! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Older consumers store an id exactly
-//! as it arrived, so a lookup tries the other spellings too. They also look up only the text that arrived, so an id that arrives in a
-//! non-canonical spelling gets a second row. Otherwise an older consumer would handle a duplicate during a rolling deploy.
+//! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Rows of table format 6 have an id
+//! exactly as it arrived, so a lookup tries the other spellings too.
 
 use uuid::Uuid;
 
@@ -69,11 +68,6 @@ impl Spellings {
         Ok(rows)
     }
 
-    /// The text that arrived.
-    pub(super) fn sent(&self) -> &str {
-        &self.all[0]
-    }
-
     /// Records the id, unless it has a row in any spelling. In that case, returns the row.
     pub(super) async fn receive(
         &self,
@@ -83,14 +77,10 @@ impl Spellings {
         fingerprint: Option<&str>,
     ) -> Result<Option<Handled>, Error> {
         let row = self.rows(outbox, on, consumer).await?[0];
-        let earlier = store::receive(outbox.prepared(), on, consumer, row, fingerprint).await?;
-        if earlier.is_some() || row == self.sent() {
-            return Ok(earlier);
-        }
-        store::receive(outbox.prepared(), on, consumer, self.sent(), fingerprint).await
+        store::receive(outbox.prepared(), on, consumer, row, fingerprint).await
     }
 
-    /// Stores a result in the rows of this id. Returns whether any such row exists.
+    /// Stores a result in the row of this id. Returns whether there is one.
     pub(super) async fn keep(
         &self,
         outbox: &Outbox,
@@ -100,16 +90,11 @@ impl Spellings {
     ) -> Result<bool, Error> {
         let prepared = outbox.prepared();
         store::verify_on_sqlite(prepared, on).await?;
-        // The usual case needs no lookup: an id that arrived in its canonical spelling has just that row.
-        if self.sent() == self.canonical
-            && store::keep_result(prepared, on, consumer, &self.canonical, result).await?
-        {
+        // The usual case needs no lookup.
+        if store::keep_result(prepared, on, consumer, &self.canonical, result).await? {
             return Ok(true);
         }
-        let mut is_kept = false;
-        for row in self.rows(outbox, on, consumer).await? {
-            is_kept |= store::keep_result(prepared, on, consumer, row, result).await?;
-        }
-        Ok(is_kept)
+        let row = self.rows(outbox, on, consumer).await?[0];
+        store::keep_result(prepared, on, consumer, row, result).await
     }
 }
