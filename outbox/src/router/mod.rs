@@ -174,12 +174,10 @@ impl AnyEntry {
     /// The entry for the message at `index` of a handler or forward.
     fn of_message(listed: &EntryInfo, index: usize, policy: Policy, mut work: Work) -> Self {
         let info = listed.get(index);
-        let mut shares_limits = policy.concurrency.is_some() || policy.rate.is_some();
+        let shares_limits = policy.concurrency.is_some() || policy.rate.is_some();
         if let Work::Many(Callee::Sink(exit)) = &mut work {
             // An invalid message must not be forwarded.
             exit.examine = info.reads.unwrap_or(exit.examine);
-            // The forward of a `derive(Event)` was released with limits for each topic.
-            shares_limits &= info.lineage.is_in_enum;
         }
         Self {
             info,

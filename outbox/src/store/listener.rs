@@ -28,9 +28,8 @@ enum Address {
     Url(String),
     #[cfg(feature = "postgres")]
     Postgres(Box<sqlx::postgres::PgConnectOptions>),
-    /// A released `ListenerAddress` is unwind safe, and only the options of the pool are read.
     #[cfg(feature = "postgres")]
-    Pool(std::sync::Arc<std::panic::AssertUnwindSafe<sqlx::PgPool>>),
+    Pool(sqlx::PgPool),
 }
 
 impl From<&str> for ListenerAddress {
@@ -75,9 +74,7 @@ impl From<std::sync::Arc<sqlx::postgres::PgConnectOptions>> for ListenerAddress 
 #[cfg(feature = "postgres")]
 impl From<&sqlx::PgPool> for ListenerAddress {
     fn from(pool: &sqlx::PgPool) -> Self {
-        Self(Address::Pool(
-            std::panic::AssertUnwindSafe(pool.clone()).into(),
-        ))
+        Self(Address::Pool(pool.clone()))
     }
 }
 
@@ -90,7 +87,7 @@ impl ListenerAddress {
     ) -> Result<std::sync::Arc<Servers>, crate::Error> {
         let has_password = match &self.0 {
             Address::Pool(pool) => {
-                return Ok(Servers::new(vec![Connector::borrowing(pool.0.clone())]));
+                return Ok(Servers::new(vec![Connector::borrowing(pool.clone())]));
             }
             Address::Postgres(_) => false,
             Address::Url(url) => {

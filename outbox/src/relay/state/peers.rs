@@ -3,7 +3,7 @@
 //! Shifts, the quotas of lanes and stepping back all depend on this view. It can be several seconds old, and no guarantee relies on it.
 //!
 //! Each heartbeat reports, for each route, whether the relay takes part and how its deliveries have ended. Each relay decides by itself
-//! from these reports. A relay of 0.1.1 takes no shifts, and its successes are estimated.
+//! from these reports.
 
 use std::{
     collections::HashMap,

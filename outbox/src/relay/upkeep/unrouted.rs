@@ -1,6 +1,6 @@
 //! Logs the messages that keep waiting because no running relay serves them.
 //!
-//! Every relay checks, because a chosen one could be an older release or in a crash loop. A check reads one row of each route.
+//! Every relay checks, because a chosen one could be in a crash loop. A check reads one row of each route.
 
 use std::{collections::BTreeMap, time::Duration};
 

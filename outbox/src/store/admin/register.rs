@@ -79,25 +79,6 @@ pub(crate) enum FailingMessages {
     Several,
 }
 
-impl RouteReport {
-    /// Earlier releases write no report, so it is estimated from their recent work.
-    fn estimated(queue: &Queue<String>, activity: &[RecentWork]) -> Self {
-        let queue = queue.reported();
-        let mut report = Self::default();
-        match activity
-            .iter()
-            .find(|it| it.topic == queue.topic && it.subscriber == queue.subscriber)
-        {
-            Some(work) if work.delivered > work.failed => {
-                report.succeeded_ms_ago = Some(work.period_ms / work.delivered)
-            }
-            Some(work) if work.failed > 0 => report.failing = FailingMessages::Several,
-            _ => {}
-        }
-        report
-    }
-}
-
 impl Registration<'_> {
     fn statement(&self, name: &'static str, relay: Uuid) -> Statement {
         SQL.statement(name)
@@ -306,8 +287,7 @@ impl LiveRelay {
         let with_report = |entry: &Value| {
             let route = route_of(entry)?;
             let report = RouteReport::deserialize(&entry["report"]);
-            let report = report.unwrap_or_else(|_| RouteReport::estimated(&route.queue, &activity));
-            Some((route, report))
+            Some((route, report.unwrap_or_default()))
         };
         let (claims, reports): (Vec<_>, _) = served.iter().filter_map(with_report).unzip();
         let ordered = served.iter().filter(|entry| entry["ordered"] == true);

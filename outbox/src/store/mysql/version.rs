@@ -20,9 +20,6 @@ const MARIADB: (u32, u32, u32) = (10, 6, 0);
 /// The first MySQL version whose JSON_TABLE reads a JSON null as NULL.
 const MYSQL: (u32, u32, u32) = (8, 0, 21);
 
-/// The first MySQL version that can compare text byte for byte. Released builds start on it, so it only gets a warning.
-const TOLERATED_MYSQL: (u32, u32, u32) = (8, 0, 17);
-
 /// The minimum `wait_timeout` in seconds, which is also the servers' default. It applies wherever [`MYSQL_IDLE`] does not, so that
 /// idle sessions stay open.
 const IDLE: u32 = 28_800;
@@ -67,12 +64,7 @@ impl Server {
             .map(|number| number.parse().unwrap_or(0));
         let mut next = || numbers.next().unwrap_or(0);
         let version = (next(), next(), next());
-        if server == Self::MySql && (TOLERATED_MYSQL..MYSQL).contains(&version) {
-            tracing::warn!(
-                version = text,
-                "bulk publishing and rescheduling fail on this version of MySQL; use MySQL 8.0.21 or later"
-            );
-        } else if version < oldest {
+        if version < oldest {
             let (major, minor, patch) = oldest;
             return Err(Error::config(format!(
                 "the server is {name} {}, which lacks features that the outbox needs, such as FOR UPDATE SKIP LOCKED; \
@@ -135,7 +127,7 @@ mod tests {
         ] {
             assert_eq!(Server::parse(text).ok(), Some(Server::MariaDb), "{text}");
         }
-        for text in ["8.0.17", "8.4.0-log", "9.1.0"] {
+        for text in ["8.0.21", "8.4.0-log", "9.1.0"] {
             assert_eq!(Server::parse(text).ok(), Some(Server::MySql), "{text}");
         }
     }
@@ -148,7 +140,7 @@ mod tests {
                 .starts_with("the server is MariaDB 10.5.27-MariaDB-log,")
         );
         assert!(refused("5.5.5-10.5.9-MariaDB").ends_with("use MariaDB 10.6.0 or later"));
-        assert!(refused("8.0.16").ends_with("use MySQL 8.0.21 or later"));
+        assert!(refused("8.0.20").ends_with("use MySQL 8.0.21 or later"));
         assert!(refused("8.0.11-TiDB-v8.5.3").starts_with("the server is TiDB,"));
         assert!(refused("8.0.23-PlanetScale").starts_with("the server is Vitess,"));
         assert!(refused("5.7.44").starts_with("the server is MySQL 5.7.44,"));
