@@ -41,8 +41,8 @@ pub async fn on_b(_: B) -> Result<(), String> {
     Ok(())
 }
 
-fn decide(_: &String) -> ob::Decision {
-    ob::Decision::Retry
+fn decide(_: &String) -> ob::handle::Decision {
+    ob::handle::Decision::Retry
 }
 
 static JOINED: ob::Router<App> = ob::router![crate = crate::facade::ob; on_b];
