@@ -1,14 +1,7 @@
--- Ends the transition. No publisher of an older release may run any more: its rows would stay encoded, and most of its statements fail
--- without the column token.
+-- Drops the trigger that has decoded the stored rows. Tables that version 0.1 has upgraded can have further objects, for the programs
+-- of table formats 2 and 6. Those are dropped too.
 
--- A script cannot raise an error, but sql_mode rejects this text, and the server's error quotes it. A new database runs this script
--- before its history has migration 9, but it has no transition.
-SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_settings` WHERE `name` = 'transition')
-        AND NOT EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` = 9),
-    'the transition cannot end before migration 9 has decoded the stored rows', NULL);
-SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
-
--- This trigger names the column, so it is dropped first. Dropping a trigger that does not exist needs no privilege.
+-- This trigger names the column, so it is dropped first.
 DROP TRIGGER IF EXISTS `outbox_decode_set`;
 
 SET @outbox_step = IF(EXISTS (SELECT 1 FROM information_schema.columns

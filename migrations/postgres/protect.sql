@@ -1,4 +1,4 @@
--- Gives the tables that migrations <<first>> to <<last>> have created the protection of the older tables. A role keeps a default privilege only if it
+-- Gives the tables that migration <<version>> has created the protection of the older tables. A role keeps a default privilege only if it
 -- also has that privilege on the table's models. The first model also provides the row-level security.
 DO $$
 DECLARE
@@ -34,7 +34,7 @@ BEGIN
         ) AS listed (migration, name, models)
         JOIN pg_class AS own ON own.oid = to_regclass(listed.name)
         JOIN pg_class AS model ON model.oid = listed.models[1]
-        WHERE migration BETWEEN <<first>> AND <<last>>
+        WHERE migration = <<version>>
     LOOP
         FOR rule IN SELECT privilege_type, CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee) END AS role
             FROM aclexplode(added.relacl)

@@ -1,7 +1,5 @@
--- Ends the transition. Run this once no publisher of table format 2 or 6 is left: from here on, nothing decodes what they write.
-
--- Fails unless migration 9 has run, which needs the decoder.
-SELECT 1 FROM "main"."outbox_status" LIMIT 0;
+-- Drops the trigger that has decoded the stored rows. Tables that version 0.1 has upgraded can have further objects, for the programs
+-- of table formats 2 and 6. Those are dropped too.
 
 DROP TRIGGER IF EXISTS "main"."outbox_rescheduled";
 DROP TRIGGER IF EXISTS "main"."outbox_decode_new";

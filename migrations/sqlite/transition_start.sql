@@ -1,13 +1,10 @@
--- Starts the transition: publishers of table formats 2 and 6 keep working, and triggers decode what they write.
+-- Creates the trigger that decodes the stored rows of table formats 2 and 6. Migration 9 only updates those rows to themselves, so
+-- without this trigger they would stay encoded. `transition_end.sql` drops it again.
 --
 -- Old versions of SQLite read these definitions too, so they use neither `->>` nor `iif` nor `UPDATE ... FROM`.
 
 INSERT INTO "main"."outbox_settings" ("name", "value")
-VALUES ('transition', 'publishers of formats 2 to 6 may be running'), ('unnamed handlers', 'unknown');
-
--- Publishers of format 6 name this index. They use the last row that it returns, which must be the published message and not a copy.
-CREATE INDEX "main"."outbox_dedup" ON "outbox" ("topic", "dedup_key", "subscriber" DESC)
-    WHERE "dedup_key" IS NOT NULL;
+VALUES ('transition', 'the stored rows are being decoded'), ('unnamed handlers', 'unknown');
 
 -- The rows whose topic has a subscriber, a lane or a key's hash in it, as in 'orders.placed@mailer/07k995a7dc13142baba'.
 CREATE VIEW "main"."outbox_old_topics" AS
@@ -52,26 +49,10 @@ FROM (
 WHERE start GLOB '[0-9]*' AND span GLOB '[0-9]*' AND start || span NOT GLOB '*[^0-9.]*'
     AND start NOT GLOB '*.*.*' AND span NOT GLOB '*.*.*' AND start * 1 < 1e12 AND span * 1 < 1e15;
 
--- The decoder. An old `replace` sets the headers, which runs it. The next trigger and migration 9 run it by setting the headers to
--- themselves. Each statement matches only while there is something to decode, so it also ends under `PRAGMA recursive_triggers`.
+-- Each statement matches only while there is something to decode, so the trigger also ends under `PRAGMA recursive_triggers`.
 CREATE TRIGGER "main"."outbox_decode" AFTER UPDATE OF "headers" ON "outbox"
 WHEN new.topic GLOB '*[@/]*' OR new.version BETWEEN 2140010000 AND 2141169999 OR instr(new.headers, 'outbox-') > 0
 BEGIN
-    -- An old `replace` finds a subscriber's copy if no published message has the dedup key. It would change only that copy.
-    SELECT RAISE(ABORT, 'this program cannot replace a message that belongs to a subscriber, so update its outbox crate')
-    WHERE old.subscriber <> '' AND instr(new.headers, '"outbox-replaces"') > 0
-        AND ifnull(instr(old.headers, '"outbox-replaces"'), 0) = 0;
-
-    -- A replacement brings its own seal, tenant and expiry. Its publisher cannot read how often the message was replaced while it was
-    -- overdue, so it writes at most 1, and the count continues here. At the limit the message gives up its dedup key, so that it is
-    -- not replaced forever.
-    UPDATE "outbox"
-    SET sealed = lane > 0 AND substr(payload, 1, 17) = '{"outbox-sealed":', share = 0,
-        expires_from = NULL, expires_after_ms = NULL, on_expiry = NULL,
-        late_replacements = CASE WHEN instr(headers, '"outbox-replaces":"0"') > 0 THEN 0 ELSE ifnull(late_replacements, 0) + 1 END,
-        dedup_key = CASE WHEN instr(headers, '"outbox-replaces":"0"') > 0 OR ifnull(late_replacements, 0) < 100 THEN dedup_key END
-    WHERE rowid = new.rowid AND instr(new.headers, '"outbox-replaces"') > 0 AND ifnull(instr(old.headers, '"outbox-replaces"'), 0) = 0;
-
     UPDATE "outbox"
     SET message_id = (SELECT message_id FROM "outbox_old_headers" WHERE row_id = new.rowid),
         headers = nullif(json_remove(json_remove(headers, '$."outbox-message-id"'), '$."outbox-message-id"'), '{}')
@@ -117,21 +98,4 @@ BEGIN
         headers = nullif(json_remove(json_remove(headers, '$."outbox-expires"'), '$."outbox-expires"'), '{}')
     WHERE rowid = new.rowid AND instr(headers, '"outbox-expires"') > 0
         AND EXISTS (SELECT 1 FROM "outbox_old_expiries" WHERE row_id = new.rowid);
-END;
-
-CREATE TRIGGER "main"."outbox_decode_new" AFTER INSERT ON "outbox"
-WHEN new.topic GLOB '*[@/]*' OR new.version BETWEEN 2140010000 AND 2141169999 OR instr(new.headers, 'outbox-') > 0
-BEGIN
-    UPDATE "outbox" SET headers = headers WHERE rowid = new.rowid;
-    -- A message for change data capture is inserted as delivered. Only relays use lanes and shares.
-    UPDATE "outbox" SET lane = 0, share = 0 WHERE rowid = new.rowid AND state = 'delivered' AND lane + share > 0;
-END;
-
--- An old `reschedule` sees neither the lane nor the expiry. A new one refuses a lane's row and moves the expiry by itself. The test
--- kit, which moves all times together, is told apart by "created_at".
-CREATE TRIGGER "main"."outbox_rescheduled" AFTER UPDATE OF "available_at" ON "outbox"
-WHEN old.state = 'pending' AND new.state = 'pending' AND new.available_at <> old.available_at AND new.created_at = old.created_at
-BEGIN
-    SELECT RAISE(ABORT, 'a message of an ordered topic cannot be rescheduled') WHERE old.lane > 0;
-    UPDATE "outbox" SET expires_from = new.available_at WHERE rowid = new.rowid AND new.expires_from = old.expires_from;
 END;

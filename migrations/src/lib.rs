@@ -25,13 +25,10 @@ pub struct Scripts {
     pub history: &'static str,
     /// The migrations, oldest first.
     pub migrations: [Migration; LATEST as usize],
-    /// Starts the transition, during which publishers of table formats 2 and 6 keep working. It runs as the last part of migration 8,
-    /// unless the database is new.
+    /// Creates the trigger with which migration 9 decodes the rows of formats 2 and 6. It runs as the last part of migration 8.
     pub transition_start: &'static str,
-    /// Ends the transition. In a new database, it runs as the last part of migration 9.
+    /// Drops that trigger. It runs as the last part of migration 9.
     pub transition_end: &'static str,
-    /// Returns from the current table format to format 6, or fails and names the data that format 6 cannot hold.
-    pub down: &'static str,
     /// Creates the inbox table, which is optional.
     pub inbox: &'static str,
     /// A template that moves the messages of a hand-written outbox into these tables.
@@ -58,7 +55,6 @@ pub const POSTGRES: Scripts = Scripts {
     ],
     transition_start: include_str!("../postgres/transition_start.sql"),
     transition_end: include_str!("../postgres/transition_end.sql"),
-    down: include_str!("../postgres/down.sql"),
     inbox: include_str!("../postgres/inbox.sql"),
     take_over: include_str!("../postgres/take_over.sql"),
 };
@@ -83,7 +79,6 @@ pub const MYSQL: Scripts = Scripts {
     ],
     transition_start: include_str!("../mysql/transition_start.sql"),
     transition_end: include_str!("../mysql/transition_end.sql"),
-    down: include_str!("../mysql/down.sql"),
     inbox: include_str!("../mysql/inbox.sql"),
     take_over: include_str!("../mysql/take_over.sql"),
 };
@@ -108,7 +103,6 @@ pub const SQLITE: Scripts = Scripts {
     ],
     transition_start: include_str!("../sqlite/transition_start.sql"),
     transition_end: include_str!("../sqlite/transition_end.sql"),
-    down: include_str!("../sqlite/down.sql"),
     inbox: include_str!("../sqlite/inbox.sql"),
     take_over: include_str!("../sqlite/take_over.sql"),
 };
@@ -122,7 +116,7 @@ pub const MYSQL_INSTALL: &str = include_str!("../mysql/install.sql");
 /// Like [`POSTGRES_INSTALL`], for SQLite.
 pub const SQLITE_INSTALL: &str = include_str!("../sqlite/install.sql");
 
-/// A template that gives the tables of the migrations `<<first>>` to `<<last>>` the protection of the older tables.
+/// A template that gives the tables of migration `<<version>>` the protection of the older tables.
 pub const POSTGRES_PROTECT: &str = include_str!("../postgres/protect.sql");
 
 const fn migration(version: i32, min_reader: i32, sql: &'static str) -> Migration {

@@ -84,11 +84,6 @@ pub(crate) fn misread(error: &clap::Error) -> ExitCode {
     u8::try_from(error.exit_code()).unwrap_or(2).into()
 }
 
-/// Whether the outbox's tables are missing, as opposed to having an unsupported table format.
-pub(crate) fn lacks_tables(error: &outbox::Error) -> bool {
-    error.is_schema_mismatch() && error.to_string().contains("tables are missing")
-}
-
 impl From<outbox::Error> for Failure {
     fn from(error: outbox::Error) -> Self {
         if let Some(problem) = driver(&error).and_then(tls_problem) {

@@ -55,7 +55,7 @@ page!(telemetry, "reference/telemetry.md", needs [], api "[`Relay`](crate::Relay
 page!(glossary, "reference/glossary.md", needs [], api "the [crate root](crate)");
 page!(upgrading, "upgrade/upgrading.md", needs [], api "[`migrate`](crate::migrate()), [`check`](crate::check())");
 page!(old_formats, "upgrade/old-formats.md", needs [], api
-    "[`Outbox::end_transition`](crate::Outbox::end_transition), [`Outbox::down_script`](crate::Outbox::down_script)");
+    "[`migrate`](crate::migrate()), [`Outbox::script`](crate::Outbox::script)");
 page!(brokers, "brokers/brokers.md", needs [], api
     "[`Sink`](crate::sink::Sink), [`Outgoing`](crate::sink::Outgoing), [`HandlerError`](crate::HandlerError)");
 page!(receiving, "brokers/receiving.md", needs ["sqlite", "testing"], api

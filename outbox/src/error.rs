@@ -90,7 +90,13 @@ pub(crate) enum Kind {
     #[error("{0}")]
     Config(String),
     #[error("{0}")]
+    NameTaken(String),
+    #[error("{0}")]
     Schema(String),
+    #[error("{0}")]
+    NotInstalled(String),
+    #[error("{0}")]
+    MissingIndex(String),
     #[error("{0}")]
     ReadOnly(String),
     #[error("the database may have moved to another server, or restarted")]
@@ -160,6 +166,10 @@ impl Error {
 
     pub(crate) fn config(text: impl Into<String>) -> Self {
         Self::new(Kind::Config(text.into()))
+    }
+
+    pub(crate) fn not_installed(text: impl Into<String>) -> Self {
+        Self::new(Kind::NotInstalled(text.into()))
     }
 
     pub(crate) fn schema(text: impl Into<String>) -> Self {
@@ -358,13 +368,46 @@ impl Error {
     #[must_use]
     pub fn is_schema_mismatch(&self) -> bool {
         match &*self.0 {
-            Kind::Schema(_) => true,
+            Kind::Schema(_) | Kind::NotInstalled(_) | Kind::MissingIndex(_) => true,
             Kind::Database { source, .. } => crate::store::is_missing_table(source),
             Kind::Driver {
                 dialect, source, ..
             } => Foreseen::of(*dialect, source).is_missing_table,
             _ => false,
         }
+    }
+
+    /// Returns true if a check has found no outbox of the configured name, as before the first migration. This is one kind of
+    /// [schema mismatch](Self::is_schema_mismatch).
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// if outbox::check(pool).await.is_err_and(|error| error.is_not_installed()) {
+    ///     outbox::migrate(pool).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_not_installed(&self) -> bool {
+        matches!(&*self.0, Kind::NotInstalled(_))
+    }
+
+    /// Returns true if [`Outbox::check_tables`](crate::Outbox::check_tables) has found all tables, but not the index of claims or of dedup
+    /// keys. This is one kind of [schema mismatch](Self::is_schema_mismatch).
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// match outbox::Outbox::default().check_tables(pool).await {
+    ///     Err(error) if error.is_missing_index() => eprintln!("warning: {error}"),
+    ///     checked => checked?,
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_missing_index(&self) -> bool {
+        matches!(&*self.0, Kind::MissingIndex(_))
     }
 
     /// Returns true if the database is unreachable or the connection broke.
@@ -433,7 +476,7 @@ impl Error {
     #[must_use]
     pub fn is_config(&self) -> bool {
         match &*self.0 {
-            Kind::Config(_) | Kind::Seal { .. } => true,
+            Kind::Config(_) | Kind::NameTaken(_) | Kind::Seal { .. } => true,
             Kind::Database { source, .. } => {
                 crate::store::is_read_only(source) || wants_encryption(source) || lacks_tls(source)
             }

@@ -9,9 +9,9 @@ list_full() {
   editor          the macros in rust-analyzer and in rustdoc: completion, tooltips, navigation and renames
   galera          a cluster of three MariaDB nodes
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
-  semver          the public API and the features, compared with the last release
+  semver          the breaks of the public API and the features since the last release, which the changelog must list
   migration-tools the printed scripts in Flyway, Alembic and Django
-  released        released programs, and the TypeScript and Python that releases generate, on the current tables
+  released        the last release's programs, and the TypeScript and Python that it generates, beside current ones
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   minimums        the oldest versions of the dependencies that the manifests allow
   adoption        the manual in new projects: SeaORM with an old lock file and TLS, diesel, and sqlx 0.8 on SQLite; needs root
@@ -160,15 +160,14 @@ at_full_size() {
 
 on_postgres_version() {
     prepare "postgresql=$1"
-    provide OUTBOX_TEST_RELEASED scripts/fetch released
     echo "NOT TESTED on Postgres $1: the JIT compiler and wal2json, which conda-forge's build lacks"
     local unsupported='::no_statement_is_compiled|::wal2json_has_each_message_once'
     if [[ $1 == 14.* ]]; then
         echo "NOT TESTED on Postgres $1: ICU, which this build lacks, and row filters, the audit of plans and the dumps of formats 12 and 13, which need Postgres 15"
         unsupported+='|::a_changed_collation_hides_|::a_row_filter_has_each_message_once|::a_publication_must_filter_out_'
-        unsupported+='|^databases::plans::|^tables::format_1[23]::'
+        unsupported+='|^databases::plans::|^tables::format_1[23]::|::released_tables_(in_a_transition|are_decoded_as)_'
     fi
-    run_tests_with_drivers "$(tests_on postgres) - test(/$unsupported/)"
+    run_tests_with_drivers "$(tests_on postgres) - $released_tests - test(/$unsupported/)"
 }
 
 on_mariadb_11() {
@@ -184,9 +183,8 @@ on_mariadb_11() {
 
 on_mysql_version() {
     prepare "mysql-server=$1"
-    provide OUTBOX_TEST_RELEASED scripts/fetch released
     echo "NOT TESTED on MySQL $1: the released tables and the restore, which need MariaDB's dumps, a server that pretends to be older, and snapshot isolation"
-    run_tests_with_drivers "$(tests_on mariadb) - $mariadb_only"
+    run_tests_with_drivers "$(tests_on mariadb) - $released_tests - $mariadb_only"
 }
 
 job_simulation() {
@@ -245,15 +243,11 @@ job_frameworks() {
 }
 
 job_released() {
-    local release generated='test(/^generate::rows::[a-z]+::/)'
+    local generated='test(/^generate::rows::[a-z]+::/)'
     prepare
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     start_kafka
-    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/latest run_tests "$released_tests | $generated"
-    ((!${#filters[@]})) || return 0
-    for release in fbb09a8 30b6ab5; do
-        OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/$release run_tests "$generated"
-    done
+    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED run_tests "$released_tests | $generated"
 }
 
 job_other() {

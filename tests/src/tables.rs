@@ -1,10 +1,78 @@
-//! Empty databases with an ordinary owner, and a description of the tables in a database.
+//! Empty databases with an ordinary owner, the scripts of each table format, and a description of the tables in a database.
 
 use std::collections::BTreeSet;
 
+use outbox::operator::{TABLE_FORMAT, TableChange};
 use sqlx::{AssertSqlSafe, Row as _};
 
 use crate::{Db, each};
+
+/// The SQL that brings tables to one format.
+#[derive(Debug)]
+pub struct Script {
+    /// The format after the script.
+    pub version: u32,
+    /// To be run in one transaction.
+    pub sql: String,
+}
+
+/// The numbered migrations of the default table, without the checks and the protection that the library adds.
+pub fn bare_scripts(db: &Db) -> Vec<Script> {
+    let all = match db {
+        Db::Postgres(_) => outbox_migrations::POSTGRES,
+        Db::Mysql(_) => outbox_migrations::MYSQL,
+        Db::Sqlite(_) => outbox_migrations::SQLITE,
+    };
+    let history = db.pick(
+        r#""public"."outbox_history""#,
+        "`outbox_history`",
+        r#""outbox_history""#,
+    );
+    let scripts = all.migrations.iter().map(|migration| {
+        let (version, min_reader) = (migration.version.unsigned_abs(), migration.min_reader);
+        let (before, after) = match version {
+            1 => (all.history, ""),
+            8 => ("", all.transition_start),
+            _ => ("", ""),
+        };
+        let sql = format!("{before}{}\n{after}\nINSERT INTO {history} (version, min_reader) VALUES ({version}, {min_reader});\n", migration.sql);
+        Script { version, sql }
+    });
+    scripts.collect()
+}
+
+/// The script that creates `table` in format 1, followed by the library's script for each upgrade.
+pub fn scripts(db: &Db, table: &str) -> Vec<Script> {
+    let mut first = bare_scripts(db).swap_remove(0);
+    let (schema, name) = table
+        .split_once('.')
+        .map_or((None, table), |(schema, name)| (Some(schema), name));
+    first.sql = match (db, schema) {
+        (Db::Mysql(_), Some(schema)) => format!(
+            "CREATE DATABASE `{schema}`;\n{}",
+            first.sql.replace("`outbox", &format!("`{schema}`.`outbox"))
+        ),
+        (_, Some(schema)) => format!(
+            "CREATE SCHEMA \"{schema}\";\n{}",
+            first.sql.replace("\"public\"", &format!("\"{schema}\""))
+        ),
+        (_, None) => first.sql,
+    };
+    for quote in ['"', '`'] {
+        first.sql = first
+            .sql
+            .replace(&format!("{quote}outbox"), &format!("{quote}{name}"));
+    }
+    let outbox = db.outbox_builder().table(table).build().expect("a name");
+    let upgrades = (2..=TABLE_FORMAT).map(|version| {
+        let sql = each!(db, pool => outbox.script(pool, TableChange::Upgrade { to: version }));
+        Script {
+            version,
+            sql: sql.expect("a script"),
+        }
+    });
+    [first].into_iter().chain(upgrades).collect()
+}
 
 /// An empty database, and a role that may only create and use tables in it.
 #[derive(Debug)]
@@ -39,7 +107,7 @@ impl Owned {
     /// Like [`like`](Self::like), with empty tables of an older format.
     pub async fn of_format(db: &Db, format: usize) -> Self {
         let owned = Self::like(db).await;
-        let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
+        let scripts = scripts(db, "outbox");
         for script in &scripts[..format] {
             owned
                 .db
@@ -158,7 +226,8 @@ fn parenthesized(text: &str) -> &str {
     &text[..=end.expect("a closing parenthesis")]
 }
 
-async fn texts(db: &Db, sql: &str, column: usize) -> Vec<String> {
+/// The texts in one column of a query's rows.
+pub async fn texts(db: &Db, sql: &str, column: usize) -> Vec<String> {
     each!(db, pool => {
         let rows = sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).fetch_all(pool).await;
         rows.expect(sql).iter().map(|row| row.get_unchecked::<String, _>(column)).collect()

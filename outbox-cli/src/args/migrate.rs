@@ -6,24 +6,22 @@ use clap::{Args as Group, ValueEnum};
 ///
 /// You can run several migrations at once, and while publishers are running. If a migration is interrupted, run it again to finish it.
 ///
-/// An upgrade from table format 7 or earlier stops the relays of those formats. It starts a transition, during which their publishers
-/// keep working. End the transition once you have updated them all.
+/// Before you upgrade tables of format 2 or 6, stop all programs that use them.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox migrate
   outbox migrate --check && deploy
   outbox migrate --print --for sqlx > migrations/0007_outbox.sql
-  outbox migrate --print --for psql --from 6 | psql    upgrade from table format 6 manually
-  outbox migrate --end-transition                      once every program is updated")]
+  outbox migrate --print --for psql --from 12 | psql    upgrade from table format 12 manually")]
 pub(crate) struct Migrate {
     /// Only check that this command supports the table format; exit with code 1 if it does not
     #[arg(long, conflicts_with = "print")]
     pub(crate) check: bool,
-    /// Print the SQL without connecting to the database
-    #[arg(long)]
+    /// Print the SQL for the tool that --for names, without connecting to the database
+    #[arg(long, requires = "tool")]
     pub(crate) print: bool,
-    /// With --print, print for this tool, with a lock timeout; a new database gets its tables directly
+    /// With --print, the tool that runs the SQL
     #[arg(
         long = "for",
         requires = "print",
@@ -34,20 +32,17 @@ pub(crate) struct Migrate {
     /// With --print, print the upgrade from table format N; 0 means a new database
     #[arg(long, requires = "print", value_name = "N", default_value_t = 0)]
     pub(crate) from: u32,
-    /// With --for and --from, end the upgrade at table format N
-    #[arg(long, requires = "tool", value_name = "N", conflicts_with_all = ["check", "inbox", "end_transition", "down", "take_over"])]
+    /// With --from, end the upgrade at table format N
+    #[arg(long, requires = "tool", value_name = "N", conflicts_with_all = ["check", "inbox", "end_transition", "take_over"])]
     pub(crate) to: Option<u32>,
     /// Create the inbox table instead, which deduplicates messages from other services
     #[arg(long, conflicts_with_all = ["check", "from"])]
     pub(crate) inbox: bool,
-    /// End the transition, after which publishers of older table formats no longer work
-    #[arg(long, conflicts_with_all = ["check", "from", "inbox"])]
+    /// With --print, print the script that drops the triggers for publishers of table formats 2 and 6
+    #[arg(long, requires = "tool", conflicts_with_all = ["check", "from", "inbox"])]
     pub(crate) end_transition: bool,
-    /// With --print, print the script that takes the tables back to format 6
-    #[arg(long, requires = "print", conflicts_with_all = ["check", "from", "inbox", "end_transition"])]
-    pub(crate) down: bool,
-    /// With --for, print the script that moves the unsent rows of your own outbox table
-    #[arg(long, requires = "tool", value_name = "TABLE", conflicts_with_all = ["check", "from", "inbox", "end_transition", "down"])]
+    /// With --print, print the script that moves the unsent rows of your own outbox table
+    #[arg(long, requires = "tool", value_name = "TABLE", conflicts_with_all = ["check", "from", "inbox", "end_transition"])]
     pub(crate) take_over: Option<String>,
 }
 

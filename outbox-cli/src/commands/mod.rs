@@ -44,8 +44,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Generate(own) => return generate::generate(own, args.database.table.as_deref()),
         _ => {}
     }
-    let migrates =
-        matches!(&args.command, Command::Migrate(args) if !args.check && !args.end_transition);
+    let migrates = matches!(&args.command, Command::Migrate(args) if !args.check);
     let max_payload = match &args.command {
         Command::Dead(Dead::Redrive(args)) => Some(args.max_payload),
         Command::Web(args) => Some(args.max_payload),

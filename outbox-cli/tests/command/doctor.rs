@@ -1,7 +1,7 @@
 //! `outbox doctor`.
 
 use outbox_tests::{
-    Db, Recorder, Server, each, on_every_database,
+    Db, Recorder, Server, on_every_database,
     recorder::TASKS,
     roles::TestRole,
     try_relay,
@@ -273,7 +273,7 @@ async fn default_grants_to_public_roles_are_errors(db: Db) {
     db.remove().await;
 }
 
-/// The numbered scripts are the upgrade of the released versions, which did not protect the tables that it created.
+/// The numbered migrations alone do not protect the tables that they create.
 async fn tables_that_an_upgrade_left_open_are_reported(db: Db) {
     let role = TestRole::new(&db).await.grantee;
     for lockdown in [
@@ -285,7 +285,7 @@ async fn tables_that_an_upgrade_left_open_are_reported(db: Db) {
             "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {role}"
         ))
         .await;
-        for script in each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts") {
+        for script in outbox_tests::tables::bare_scripts(&db) {
             db.execute(&script.sql).await;
             if script.version == 6 {
                 db.execute(lockdown).await;

@@ -12,9 +12,7 @@ use crate::{assert_shown, outbox, settled, waiting};
 on_every_database! {
     all: [
         an_empty_database_is_migrated,
-        the_sql_is_printed,
-        an_upgrade_has_a_transition_that_is_ended_explicitly,
-        the_printed_scripts_end_the_transition_and_go_back,
+        an_upgrade_from_format_6_waits_for_its_relays_to_stop,
         plain_sql_prints_the_statements,
         control_characters_in_rows_are_escaped,
         statistics_are_printed_as_json,
@@ -62,89 +60,33 @@ async fn an_empty_database_is_migrated(db: Db) {
     db.remove().await;
 }
 
-async fn the_sql_is_printed(db: Db) {
+async fn an_upgrade_from_format_6_waits_for_its_relays_to_stop(db: Db) {
     let db = db.empty().await;
-    let all = outbox(&db, &["migrate", "--print"]).await;
-    db.execute(all.ok()).await;
-    each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
-    let check = outbox(&db, &["migrate", "--check"]).await;
-    assert!(!check.ok().contains("transition"), "{}", check.shown());
-    let later = outbox(&db, &["migrate", "--print", "--from", "1"]).await;
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
-    for script in scripts {
-        let is_printed = later.ok().contains(&script.sql);
-        assert_eq!(is_printed, script.version > 1, "{}", script.version);
-    }
-    assert!(
-        later.ok().starts_with("-- Table format 2 "),
-        "{}",
-        later.shown()
-    );
-    let none = outbox(&db, &["migrate", "--print", "--from", "13"]).await;
-    assert!(
-        none.fails(3).contains("no table format after 13"),
-        "{}",
-        none.shown()
-    );
-    db.remove().await;
-}
-
-async fn of_format_6(db: &Db) -> Db {
-    let db = db.empty().await;
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
-    for script in &scripts[..6] {
+    for script in &outbox_tests::tables::scripts(&db, "outbox")[..6] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
-    db
-}
-
-async fn an_upgrade_has_a_transition_that_is_ended_explicitly(db: Db) {
-    let db = of_format_6(&db).await;
     db.execute(&format!(
         "INSERT INTO outbox_relays (id, routes, seen_at) VALUES ({}, '[]', {})",
         db.uuid(uuid::Uuid::now_v7()),
         db.ahead(secs(600))
     ))
     .await;
-    for args in [&["migrate"][..], &["migrate", "--check"]] {
-        let ran = outbox(&db, args).await;
-        assert!(ran.ok().contains("--end-transition"), "{}", ran.shown());
-    }
-    let end = ["migrate", "--end-transition"];
-    let refused = outbox(&db, &end).await;
+    let refused = outbox(&db, &["migrate"]).await;
     assert!(
-        refused.fails(1).contains("older table format"),
+        refused.fails(1).contains("stop all programs"),
         "{}",
         refused.shown()
     );
 
     let stopped = format!("UPDATE outbox_relays SET seen_at = {}", db.ago(secs(60)));
     db.execute(&stopped).await;
-    assert_eq!(outbox(&db, &end).await.ok(), "the transition has ended\n");
-    assert_eq!(outbox(&db, &end).await.ok(), "no transition is running\n");
-    let check = outbox(&db, &["migrate", "--check"]).await;
-    assert!(!check.ok().contains("transition"), "{}", check.shown());
-    db.remove().await;
-}
-
-async fn the_printed_scripts_end_the_transition_and_go_back(db: Db) {
-    let db = of_format_6(&db).await;
-    for (args, is_in_transition) in [
-        (&["migrate", "--print", "--from", "6"][..], true),
-        (&["migrate", "--print", "--end-transition"], false),
-    ] {
-        db.execute(outbox(&db, args).await.ok()).await;
-        let found = each!(db, pool => db.outbox().is_in_transition(pool).await);
-        assert_eq!(found.expect("the tables are usable"), is_in_transition);
-    }
-    outbox(&db, &["migrate", "--down"]).await.fails(2);
-    let down = outbox(&db, &["migrate", "--print", "--down"]).await;
-    db.execute(down.ok()).await;
-    let check = outbox(&db, &["migrate", "--check"]).await;
-    assert!(
-        check.fails(1).contains("have format 6"),
-        "{}",
-        check.shown()
+    assert_eq!(
+        outbox(&db, &["migrate"]).await.ok(),
+        "upgraded the tables of the outbox `outbox` to table format 13\n"
+    );
+    assert_eq!(
+        outbox(&db, &["migrate"]).await.ok(),
+        "the tables are up to date\n"
     );
     db.remove().await;
 }

@@ -1,49 +1,43 @@
-//! The printed text of a released migration never changes, because users' migration tools store its checksum.
+//! A released migration never changes, because tables that it has created would then differ from new ones of the same format.
+
+use std::{fs, path::Path};
 
 use sha2::{Digest as _, Sha256};
 
-use crate::{bare, run_with};
+/// The output of `cat migrations/DATABASE/00*.sql | sha256sum` in the release with table format 13.
+const DIGESTS: [(&str, &str); 3] = [
+    (
+        "postgres",
+        "40ad2e3945a20fa42bcb6b305433cababd86ac09b66eb43d240e4cbb0f6fd895",
+    ),
+    (
+        "mysql",
+        "065247aae84c8145bd10bbd2fa1dcc6868e2ce99c147700f8b7cad91b13720c9",
+    ),
+    (
+        "sqlite",
+        "c6e17d55fa0bd991ac43a0ebb53332dc4cecaaac9d7f774b5bd843e6caa46a0c",
+    ),
+];
 
-const HEADING: &str = "-- Table format ";
-
-#[tokio::test]
-async fn migrations_1_to_12_are_printed_as_they_were_released() {
-    check_migrations_of("fbb09a8").await;
-}
-
-#[tokio::test]
-async fn migrations_1_to_13_are_printed_as_they_were_released() {
-    check_migrations_of("4714c05").await;
-}
-
-async fn check_migrations_of(release: &str) {
-    // This is not a snapshot, so that accepting new snapshots cannot change it.
-    let pinned = format!(
-        "{}/../tests/released/{release}/printed-migrations.txt",
-        env!("CARGO_MANIFEST_DIR")
-    );
-    let pinned = std::fs::read_to_string(pinned).expect("the checksums");
-    let runs = Vec::from_iter(pinned.split("\n$ outbox ").skip(1));
-    assert_eq!(
-        runs.len(),
-        12,
-        "three databases, two table names, new and upgraded"
-    );
-    for run in runs {
-        let (line, checksums) = run.split_once('\n').expect("a command");
-        let args = Vec::from_iter(line.split(' '));
-        let ran = run_with(bare(&args), &args, "").await;
-        let mut scripts = ran.ok().split(HEADING);
-        assert_eq!(scripts.next(), Some(""));
-        for checksum in checksums.lines() {
-            let (version, expected) = checksum.split_once(' ').expect("two columns");
-            let script = scripts.next().expect("a migration");
-            let digest = Sha256::digest(format!("{HEADING}{}", script.trim_end()));
-            assert_eq!(
-                String::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))),
-                expected,
-                "`outbox {line}` prints another text for migration {version}; restore it, and add a new migration instead"
-            );
-        }
+#[test]
+fn migrations_1_to_13_are_as_they_were_released() {
+    for (database, expected) in DIGESTS {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../migrations")
+            .join(database);
+        let entries = fs::read_dir(folder).expect("a folder");
+        let mut files = Vec::from_iter(entries.map(|entry| entry.expect("an entry").path()));
+        files.sort();
+        // The history table is number 0, and the files without a number sort last.
+        let text = files[..=13]
+            .iter()
+            .flat_map(|file| fs::read(file).expect("a file"));
+        let digest = Sha256::digest(Vec::from_iter(text));
+        assert_eq!(
+            String::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))),
+            expected,
+            "a released migration of {database} has changed; restore it, and add a new migration instead"
+        );
     }
 }

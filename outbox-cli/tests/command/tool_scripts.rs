@@ -3,7 +3,7 @@
 use outbox_tests::{
     Db, each, on_every_database,
     tables::{Owned, assert_same_tables},
-    wait::{LONG, eventually, within},
+    wait::{LONG, within},
 };
 
 use crate::{Ran, outbox, program, run_with};
@@ -16,26 +16,25 @@ on_every_database! {
         psql_stops_at_a_lock_timeout_and_leaves_no_gap,
         a_later_failure_rolls_the_install_back,
         later_statements_keep_their_lock_timeout,
-        an_index_build_outlasts_the_timeouts_of_the_role,
+        an_upgrade_outlasts_the_timeout_of_the_role,
         the_owner_of_a_schema_needs_no_privilege_on_the_database,
-        the_released_form_of_an_upgrade_ends_with_the_protection,
     ],
     mariadb: [an_open_reader_makes_the_script_time_out],
 }
 
-/// Installs, upgrades and takes back the tables as an ordinary role. `apply` runs the printed text as the tool's migration number n.
+/// Installs and upgrades the tables as an ordinary role. `apply` runs the printed text as the tool's migration number n.
 pub(crate) async fn fits(db: &Db, tool: &str, apply: impl AsyncFn(&Db, usize, &str)) {
-    let new = [&[][..], &["--inbox"], &["--down"]];
+    let new = [&[][..], &["--inbox"]];
     let old = [
         &["--from", "2", "--to", "7"][..],
         &["--from", "7"],
         &["--end-transition"],
     ];
-    for (format, steps, is_current_after) in [(0, new, 0), (2, old, 2)] {
+    for (format, steps, is_current_after) in [(0, &new[..], 0), (2, &old[..], 1)] {
         let mut owned = Owned::of_format(db, format).await;
         // Flyway needs this for its own history.
         owned.grant_on_mysql("INDEX").await;
-        for (n, args) in steps.into_iter().enumerate() {
+        for (n, args) in steps.iter().enumerate() {
             apply(&owned.db, n + 1, &printed(db, tool, args).await).await;
             if n == 0 {
                 let encoded = "INSERT INTO outbox (topic, payload, headers) VALUES ('a', '{}', '{\"outbox-expires\":\"never\"}')";
@@ -50,12 +49,7 @@ pub(crate) async fn fits(db: &Db, tool: &str, apply: impl AsyncFn(&Db, usize, &s
             }
         }
         let history = "SELECT count(*) FROM outbox_history";
-        let expected = if format == 0 {
-            6
-        } else {
-            db.scalar(history).await
-        };
-        assert_eq!(owned.db.scalar(history).await, expected);
+        assert_eq!(owned.db.scalar(history).await, db.scalar(history).await);
         owned.remove().await;
     }
 }
@@ -152,30 +146,21 @@ async fn later_statements_keep_their_lock_timeout(db: Db) {
     old.remove().await;
 }
 
-async fn an_index_build_outlasts_the_timeouts_of_the_role(db: Db) {
+async fn an_upgrade_outlasts_the_timeout_of_the_role(db: Db) {
     let old = Owned::of_format(&db, 7).await;
-    old.db.execute("INSERT INTO outbox (topic, payload) SELECT 'a', to_json(repeat('x', 1500)) FROM generate_series(1, 1000)").await;
-    // Postgres 17 added this setting.
-    let timeout = match db
-        .scalar("SELECT count(*) FROM pg_settings WHERE name = 'transaction_timeout'")
-        .await
-    {
-        0 => "statement_timeout",
-        _ => "transaction_timeout",
-    };
-    db.execute(&format!("ALTER ROLE {} SET {timeout} = '3s'", old.role))
-        .await;
-    let mut writer = old.admin.begin().await;
-    writer.execute("LOCK outbox IN ROW EXCLUSIVE MODE").await;
-    let (ran, ()) = tokio::join!(outbox(&old.db, &["migrate"]), async {
-        let sql = format!(
-            "SELECT count(*) FROM pg_stat_activity WHERE usename = '{}' AND wait_event_type = 'Lock' AND xact_start < now() - interval '4s'",
-            old.role
-        );
-        eventually(LONG, || db.scalar(&sql), |builds| *builds > 0).await;
-        writer.rollback().await;
-    });
-    ran.ok();
+    // A trigger that sleeps stands for a large table.
+    old.db.execute(
+        "INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}'); \
+         CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3); RETURN NEW; END $$; \
+         CREATE TRIGGER slowly BEFORE UPDATE OF topic ON outbox FOR EACH ROW EXECUTE FUNCTION slowly()",
+    ).await;
+    db.execute(&format!(
+        "ALTER ROLE {} SET statement_timeout = '2s'",
+        old.role
+    ))
+    .await;
+    outbox(&old.db, &["migrate"]).await.ok();
+    assert_eq!(old.admin.count("lane = 8").await, 1);
     old.remove().await;
 }
 
@@ -195,26 +180,11 @@ async fn the_owner_of_a_schema_needs_no_privilege_on_the_database(db: Db) {
     new.remove().await;
 }
 
-async fn the_released_form_of_an_upgrade_ends_with_the_protection(db: Db) {
-    let old = Owned::of_format(&db, 6).await;
-    old.db
-        .execute("ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC")
-        .await;
-    old.db
-        .execute(
-            outbox(&db, &["migrate", "--print", "--from", "6"])
-                .await
-                .ok(),
-        )
-        .await;
-    let open = "SELECT count(*) FROM pg_class, aclexplode(relacl) WHERE relname LIKE 'outbox%' AND grantee = 0";
-    assert_eq!(old.db.scalar(open).await, 0);
-    old.remove().await;
-}
-
 async fn contradictory_arguments_are_refused(db: Db) {
     for (args, code, text) in [
         ("--for sqlx", 2, "--print"),
+        ("--print", 2, "--for"),
+        ("--end-transition", 2, "--for"),
         ("--take-over events", 2, "--for"),
         ("--print --from 6 --to 7", 2, "--for"),
         (

@@ -2,8 +2,8 @@
 
 use crate::{
     Error, Outbox,
-    error::Context as _,
-    store::{self, DatabasePool, MigrationScript, TableChange, Uses},
+    error::{Context as _, Kind},
+    store::{self, DatabasePool, Migrated, TableChange, Uses},
 };
 
 /// Creates or updates the tables of the default outbox; see [`Outbox::migrate`].
@@ -18,7 +18,7 @@ use crate::{
 /// # Errors
 ///
 /// See [`Outbox::migrate`].
-pub async fn migrate(pool: &impl DatabasePool) -> Result<(), Error> {
+pub async fn migrate(pool: &impl DatabasePool) -> Result<Migrated, Error> {
     Outbox::default().migrate(pool).await
 }
 
@@ -41,18 +41,16 @@ pub async fn check(pool: &impl DatabasePool) -> Result<(), Error> {
 }
 
 impl Outbox {
-    /// Creates or updates this outbox's tables, and creates its schema if that is missing.
+    /// Creates or updates this outbox's tables, creates its schema if that is missing, and returns what it has done.
     ///
-    /// Postgres and SQLite create new tables in one transaction. On MySQL and MariaDB, each statement commits by itself. An upgrade
-    /// can take several transactions, and the next call completes an interrupted one. Postgres builds the indexes of a large table
-    /// concurrently, and decodes its rows in chunks. Tables that an upgrade adds get the protection of the existing ones.
+    /// Postgres and SQLite migrate in one transaction. On MySQL and MariaDB, each statement commits by itself, and the next call
+    /// completes an interrupted migration. Tables that an upgrade adds get the protection of the existing ones.
     ///
     /// Any number of processes can call this at once, and publishers can keep running. If the migration can't get a lock within
     /// 300 ms, it lets them proceed and tries again. The migration history has its own table, separate from your application's
     /// migrations.
     ///
-    /// An upgrade from table format 7 or earlier stops the relays of those formats. It starts a transition, during which their
-    /// publishers keep working. Call [`end_transition`](Self::end_transition) once you have updated them all.
+    /// Before you upgrade tables of [format 2 or 6](crate::docs::old_formats), stop all programs that use them.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -64,19 +62,22 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// * [`Error::is_schema_mismatch`] if the table format is too new for this build.
+    /// * [`Error::is_schema_mismatch`] if the table format is too new for this build, or if a relay is running on tables of format
+    ///   2 or 6.
     /// * [`Error::is_config`] if one of your own tables has the outbox's name.
-    /// * [`Error::is_retryable`] if a lock was not granted within 10 s or, on Postgres, an older transaction stayed open that long.
+    /// * [`Error::is_retryable`] if a lock was not granted within 10 s.
     /// * [`Error::is_connection`] if the database is unreachable.
-    pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
+    pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<Migrated, Error> {
         let store = store::reach(self.prepared(), pool)?;
+        let history = store.versions().await?;
+        // The usual start has nothing to apply, and must not wait for a lock.
+        if Migrated::of(&history)? == Migrated::UpToDate {
+            return Ok(Migrated::UpToDate);
+        }
+        Box::pin(store::check_stopped(&*store, &history)).await?;
         match store.migrate().await {
             // The names may be taken by the outbox's own tables, whose history is empty.
-            Err(error)
-                if error.is_config()
-                    && error.to_string().contains("already exists")
-                    && store.versions().await.is_ok_and(|it| it.is_empty()) =>
-            {
+            Err(error) if history.is_empty() && matches!(error.kind(), Kind::NameTaken(_)) => {
                 let cause = Box::pin(store.admin().empty_history_error()).await;
                 Err(cause.unwrap_or(error))
             }
@@ -84,12 +85,12 @@ impl Outbox {
         }
     }
 
-    /// Returns whether the tables are in the transition that follows an upgrade; see [`end_transition`](Self::end_transition).
+    /// Lists the other outboxes in the database, by the names that [`OutboxBuilder::table`](crate::OutboxBuilder::table) takes.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// if outbox::Outbox::default().is_in_transition(pool).await? {
-    ///     println!("publishers of older releases still work");
+    /// for name in outbox::Outbox::default().other_outboxes(pool).await? {
+    ///     println!("the database also has the outbox `{name}`");
     /// }
     /// # Ok(())
     /// # }
@@ -97,44 +98,11 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_schema_mismatch`] if this build can't use the tables. [`Error::is_connection`] if the database is unreachable.
-    pub async fn is_in_transition(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
+    /// [`Error::is_connection`] if the database is unreachable.
+    pub async fn other_outboxes(&self, pool: &impl DatabasePool) -> Result<Vec<String>, Error> {
         let store = store::reach(self.prepared(), pool)?;
-        store::check_format(&*store).await?;
-        let is_in_transition = store.admin().is_in_transition().await;
-        is_in_transition.context("reading the outbox's settings")
-    }
-
-    /// Ends the transition that follows an upgrade from table format 7 or earlier. Returns false if no transition was running.
-    ///
-    /// During the transition, triggers decode the rows that publishers of those formats write, which makes each publish slower.
-    /// Afterwards, such a publisher fails or writes rows that no relay delivers. Publishers don't register, so you must make sure that
-    /// none is left. Programs that publish with [plain SQL](crate::docs::plain_sql) need no transition.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// outbox::Outbox::default().end_transition(pool).await?; // once every program is updated
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// * [`Error::is_config`] if a relay of an older format has sent a heartbeat in the last 30 s. Its program may also publish.
-    /// * Otherwise the errors of [`is_in_transition`](Self::is_in_transition) and [`migrate`](Self::migrate).
-    pub async fn end_transition(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
-        if !self.is_in_transition(pool).await? {
-            return Ok(false);
-        }
-        let store = store::reach(self.prepared(), pool)?;
-        let older = store.admin().older_relays().await;
-        match older.context("looking for relays of older table formats")? {
-            0 => store.end_transition().await.map(|()| true),
-            older => Err(Error::config(format!(
-                "the transition cannot end while programs of an older table format are running: {older} of their relays sent a \
-                 heartbeat in the last 30 s; update or stop them first"
-            ))),
-        }
+        let others = store.admin().other_outboxes().await;
+        others.context("looking for other outboxes")
     }
 
     /// Checks that change data capture sees each message once. On Postgres, subscribers' copies have the topic of their message, so
@@ -194,22 +162,6 @@ impl Outbox {
         store::reach(self.prepared(), pool)?.check_inbox().await
     }
 
-    /// Returns the SQL that [`migrate_inbox`](Self::migrate_inbox) runs, so that you can apply it by hand.
-    ///
-    /// ```no_run
-    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// println!("{}", outbox::Outbox::default().inbox_script(pool)?);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the table name includes a schema on SQLite.
-    pub fn inbox_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
-        Ok(store::reach(self.prepared(), pool)?.inbox_script())
-    }
-
     /// Returns the SQL of one change to this outbox's tables, for your own migration tool. The database is not contacted.
     ///
     /// Run the script in one transaction, which it leaves to your tool. On MySQL and MariaDB, statements commit by themselves, and you
@@ -234,88 +186,6 @@ impl Outbox {
         change: TableChange<'_>,
     ) -> Result<String, Error> {
         store::reach(self.prepared(), pool)?.script(change)
-    }
-
-    /// Returns the SQL of each migration of this outbox's tables, oldest first, in a text that never changes. Run each script in one
-    /// transaction, and then that of [`TableChange::Protect`]. Prefer [`script`](Self::script), which also limits the wait for locks.
-    ///
-    /// This is the SQL with which [`migrate`](Self::migrate) upgrades tables, so `migrate` has nothing to do afterwards. The scripts
-    /// are safe for any database, and start a [transition](Self::end_transition). For a new database, you can avoid that with
-    /// [`creation_scripts`](Self::creation_scripts). The database is not contacted, and a pool from `connect_lazy` is enough.
-    ///
-    /// ```no_run
-    /// # #[cfg(feature = "postgres")]
-    /// # fn example(pool: sqlx::PgPool) -> Result<(), outbox::Error> {
-    /// for script in outbox::Outbox::default().migration_scripts(&pool)? {
-    ///     println!("-- version {}\n{}", script.version, script.sql);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the table name includes a schema on SQLite.
-    pub fn migration_scripts(
-        &self,
-        pool: &impl DatabasePool,
-    ) -> Result<Vec<MigrationScript>, Error> {
-        Ok(store::reach(self.prepared(), pool)?.migration_scripts(false))
-    }
-
-    /// Like [`migration_scripts`](Self::migration_scripts), for a database that has no tables of this outbox yet. These scripts start
-    /// no transition, so run all of them before any program uses the tables. [`TableChange::Install`] creates the same tables directly.
-    ///
-    /// ```no_run
-    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// for script in outbox::Outbox::default().creation_scripts(pool)? {
-    ///     println!("{}", script.sql);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the table name includes a schema on SQLite.
-    pub fn creation_scripts(
-        &self,
-        pool: &impl DatabasePool,
-    ) -> Result<Vec<MigrationScript>, Error> {
-        Ok(store::reach(self.prepared(), pool)?.migration_scripts(true))
-    }
-
-    /// Returns the SQL that [`end_transition`](Self::end_transition) runs, so that you can apply it by hand, in one transaction.
-    ///
-    /// ```no_run
-    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// println!("{}", outbox::Outbox::default().transition_end_script(pool)?);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the table name includes a schema on SQLite.
-    pub fn transition_end_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
-        Ok(store::reach(self.prepared(), pool)?.transition_end_script())
-    }
-
-    /// Returns the SQL that takes the tables back to format 6, so that older releases can use them again. Stop the programs that use
-    /// the current format, and run it in one transaction. If format 6 cannot hold some of the data, the script names it and fails.
-    ///
-    /// ```no_run
-    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// println!("{}", outbox::Outbox::default().down_script(pool)?);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the table name includes a schema on SQLite.
-    pub fn down_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
-        Ok(store::reach(self.prepared(), pool)?.down_script())
     }
 
     /// Returns SQL with which a program in any language can publish a message to this outbox.
@@ -375,16 +245,16 @@ impl Outbox {
     /// # Errors
     ///
     /// [`Error::is_schema_mismatch`] if this build can't use the table format, or if a table is missing. MySQL and MariaDB reveal
-    /// that only to an account that may read the table.
+    /// that only to an account that may read the table. [`Error::is_missing_index`] if only an index is missing.
     pub async fn check_tables(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
         store::check_format(&*store).await?;
         none_missing(&store.tables().await?)?;
         match store.missing_indexes().await? {
-            Some(missing) => Err(Error::schema(format!(
+            Some(missing) => Err(Error::new(Kind::MissingIndex(format!(
                 "{}; `outbox doctor` prints the repair",
                 missing.problem
-            ))),
+            )))),
             None => Ok(()),
         }
     }

@@ -59,7 +59,7 @@ pub use crate::{
     lifecycle::MessageState,
     store::{
         Contents, DeadLetter, DeadReason, Discarded, Endpoint, EndpointRole, Failure, Inspected,
-        JournalEntry, LiveRelay, MigrationScript, Paused, Role, RunningBuild, ServedVersion,
-        SourceStats, StoredVersion, TableChange, Unavailable, Unrouted,
+        JournalEntry, LiveRelay, Migrated, Paused, Role, RunningBuild, ServedVersion, SourceStats,
+        StoredVersion, TABLE_FORMAT, TableChange, Unavailable, Unrouted,
     },
 };

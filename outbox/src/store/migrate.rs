@@ -4,10 +4,16 @@ pub(crate) use outbox_migrations::LATEST;
 use outbox_migrations::{Migration, Scripts};
 
 use super::{Store, Table};
-use crate::Error;
+use crate::{Error, error::Context as _};
 
-/// The migration that stops the relays of earlier formats, and starts the transition for their publishers.
-pub(crate) const SWITCH: i32 = 8;
+/// The table format that this build creates and needs.
+pub const TABLE_FORMAT: u32 = LATEST.unsigned_abs();
+
+/// The migration that adds the register of relays.
+const REGISTER: i32 = 2;
+
+/// The migration after which programs of earlier formats cannot use the tables.
+pub(super) const SWITCH: i32 = 8;
 
 /// The migration that decodes the rows of earlier formats.
 pub(super) const DECODE: i32 = 9;
@@ -20,17 +26,40 @@ pub(crate) struct Version {
     pub(crate) min_reader: i32,
 }
 
-/// The SQL that upgrades the outbox's tables from one table format to the next. Returned by
-/// [`Outbox::migration_scripts`](crate::Outbox::migration_scripts).
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What [`Outbox::migrate`](crate::Outbox::migrate) has done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct MigrationScript {
+pub enum Migrated {
+    /// The tables did not exist, and were created.
+    Created,
+    /// The tables had an older format, and now have [`TABLE_FORMAT`].
+    Upgraded {
+        /// The table format before the upgrade.
+        from: u32,
+    },
+    /// Nothing was changed, because the tables have the current format or a later compatible one.
+    UpToDate,
+}
+
+impl Migrated {
+    /// The result of a migration that has found this history. Fails if the tables are too new for this build.
+    pub(crate) fn of(history: &[Version]) -> Result<Self, Error> {
+        match complete_format(history) {
+            LATEST => compatible(history).map(|()| Self::UpToDate),
+            _ if history.is_empty() => Ok(Self::Created),
+            from => Ok(Self::Upgraded {
+                from: from.unsigned_abs(),
+            }),
+        }
+    }
+}
+
+/// The SQL that upgrades the tables from one format to the next.
+pub(super) struct MigrationScript {
     /// The table format after the script has run.
-    pub version: u32,
-    /// The oldest table format whose builds can still use the migrated tables.
-    pub min_reader: u32,
-    /// Plain SQL, to be run in one transaction. It also records the migration in the history table.
-    pub sql: String,
+    pub(super) version: i32,
+    /// It also records the migration in the history table.
+    pub(super) sql: String,
 }
 
 /// The migrations of one database.
@@ -44,9 +73,7 @@ pub(super) struct Migrations {
 
 impl Migrations {
     /// Returns the scripts of all table formats for this table, oldest first.
-    ///
-    /// `is_new` means that the tables do not exist yet. No publisher of an earlier format can be using them, so they get no transition.
-    pub(super) fn rendered(&self, table: &Table, is_new: bool) -> Vec<MigrationScript> {
+    pub(super) fn rendered(&self, table: &Table) -> Vec<MigrationScript> {
         let scripts = self.scripts.migrations.iter().map(|migration| {
             let Migration {
                 version,
@@ -58,32 +85,21 @@ impl Migrations {
             } else {
                 ""
             };
-            let transition = match (version, is_new) {
-                (SWITCH, false) => self.scripts.transition_start,
-                (DECODE, true) => self.scripts.transition_end,
+            let transition = match version {
+                SWITCH => self.scripts.transition_start,
+                DECODE => self.scripts.transition_end,
                 _ => "",
             };
             let gap = if transition.is_empty() { "" } else { "\n" };
             let note = format!("{} ({version}, {min_reader});\n", self.note);
             MigrationScript {
-                version: version.unsigned_abs(),
-                min_reader: min_reader.unsigned_abs(),
+                version,
                 sql: [history, sql, gap, transition, "\n", &note]
                     .map(|sql| (self.render)(table, sql))
                     .concat(),
             }
         });
         scripts.collect()
-    }
-
-    /// Returns the script that ends the transition of this table.
-    pub(super) fn transition_end(&self, table: &Table) -> String {
-        (self.render)(table, self.scripts.transition_end)
-    }
-
-    /// Returns the script that takes this table back to format 6. The script itself removes the later formats from the history.
-    pub(super) fn down(&self, table: &Table) -> String {
-        (self.render)(table, self.scripts.down)
     }
 }
 
@@ -108,6 +124,22 @@ pub(super) fn is_due(history: &[Version], version: i32) -> bool {
     !is_applied(history, version) || (version == DECODE && decoded_too_early(history))
 }
 
+/// Refuses to decode the tables' rows while a relay is running. It can only be of an older format, and its program may also publish.
+pub(crate) async fn check_stopped(store: &dyn Store, history: &[Version]) -> Result<(), Error> {
+    if !is_applied(history, REGISTER) || !is_due(history, DECODE) {
+        return Ok(());
+    }
+    let running = store.admin().count_running_relays().await;
+    match running.context("looking for running relays")? {
+        0 => Ok(()),
+        running => Err(Error::schema(format!(
+            "the outbox's tables cannot be upgraded from format {} while they are in use, and {running} of their relays sent a \
+             heartbeat in the last 30 s; stop all programs that use the tables, including publishers, and migrate again",
+            complete_format(history)
+        ))),
+    }
+}
+
 /// Like [`compatible`], but finds out why a history is empty.
 pub(crate) async fn check_history(store: &dyn Store, history: &[Version]) -> Result<(), Error> {
     match history {
@@ -124,7 +156,7 @@ pub(crate) async fn check_format(store: &dyn Store) -> Result<(), Error> {
 /// Checks that this build can use tables with this migration history.
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     let Some(newest) = history.iter().max_by_key(|step| step.version) else {
-        return Err(Error::schema(
+        return Err(Error::not_installed(
             "the outbox's tables are missing; run `outbox::migrate(&pool)` first",
         ));
     };

@@ -139,7 +139,7 @@ pub(crate) use self::{
         OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
     },
     listed::ListedClaims,
-    migrate::{Version, check_format, check_history, compatible},
+    migrate::{Version, check_format, check_history, check_stopped, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
     pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
@@ -170,7 +170,7 @@ pub use self::{
     credentials::{Credentials, Login},
     driver::{Answering, Dialect, Driver, DriverError},
     listener::ListenerAddress,
-    migrate::MigrationScript,
+    migrate::{Migrated, TABLE_FORMAT},
     pool::{DatabasePool, DatabaseUrl, connect, with_credentials},
     privileges::Role,
     publish::{Fate, Published},
@@ -193,24 +193,10 @@ pub(crate) trait Store: Send + Sync {
     fn place(&self) -> String;
 
     /// Migrates the tables to the latest format. Waits a limited time for a concurrent migration.
-    async fn migrate(&self) -> Result<(), Error>;
-
-    /// The scripts that [`migrate`](Self::migrate) runs, oldest first. With `is_new` they are for tables that do not exist yet, and
-    /// start no transition.
-    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript>;
+    async fn migrate(&self) -> Result<Migrated, Error>;
 
     /// The script of one change, for a migration tool.
     fn script(&self, change: TableChange<'_>) -> Result<String, Error>;
-
-    /// Runs the script that ends the transition, under the migration's lock. The caller has checked the table format, that a
-    /// transition is running, and that no relay of an older format is. Another process may end the transition at the same time.
-    async fn end_transition(&self) -> Result<(), Error>;
-
-    /// The script that [`end_transition`](Self::end_transition) runs.
-    fn transition_end_script(&self) -> String;
-
-    /// The script that takes the tables back to format 6.
-    fn down_script(&self) -> String;
 
     /// Fails if a reader of the table's changes would see subscribers' copies as well as the published messages.
     async fn check_capture(&self) -> Result<(), Error> {
@@ -224,9 +210,6 @@ pub(crate) trait Store: Send + Sync {
     async fn check_inbox(&self) -> Result<(), Error> {
         Ok(())
     }
-
-    /// The script that [`migrate_inbox`](Self::migrate_inbox) runs.
-    fn inbox_script(&self) -> String;
 
     /// The statements with which a program in any language can publish a message.
     fn plain_sql(&self) -> String;

@@ -24,9 +24,9 @@ use crate::{
     store::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
         KeptLane, LaneId, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
-        ListenerFactory, MigrationScript, MissingPrivileges, OrderedClaim, OrderedFanOut,
-        OrderedRow, Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus,
-        Session, Settlement, Settles, Store, Uses, Version, Watermark,
+        ListenerFactory, Migrated, MissingPrivileges, OrderedClaim, OrderedFanOut, OrderedRow,
+        Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
+        Settlement, Settles, Store, Uses, Version, Watermark,
     },
 };
 
@@ -135,36 +135,16 @@ impl Store for Arc<Rigged> {
         self.store.place()
     }
 
-    async fn migrate(&self) -> Result<(), Error> {
+    async fn migrate(&self) -> Result<Migrated, Error> {
         self.store.migrate().await
-    }
-
-    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
-        self.store.migration_scripts(is_new)
     }
 
     fn script(&self, change: crate::operator::TableChange<'_>) -> Result<String, Error> {
         self.store.script(change)
     }
 
-    async fn end_transition(&self) -> Result<(), Error> {
-        self.store.end_transition().await
-    }
-
-    fn transition_end_script(&self) -> String {
-        self.store.transition_end_script()
-    }
-
-    fn down_script(&self) -> String {
-        self.store.down_script()
-    }
-
     async fn migrate_inbox(&self) -> Result<(), Error> {
         self.store.migrate_inbox().await
-    }
-
-    fn inbox_script(&self) -> String {
-        self.store.inbox_script()
     }
 
     fn plain_sql(&self) -> String {

@@ -20,7 +20,9 @@ async fn main() {
     let (role, address) = (next(), next());
     let db = Db::open(&address).await;
     match role.as_str() {
-        "migrate" => each!(db, pool => db.outbox().migrate(pool).await).expect("migrates"),
+        "migrate" => {
+            each!(db, pool => db.outbox().migrate(pool).await).expect("migrates");
+        }
         "publish" => {
             let task = Task::named(&next());
             let delay = millis(number(&next()));

@@ -1,6 +1,6 @@
 //! `outbox migrate --print --for TOOL`.
 
-use outbox::operator::TableChange;
+use outbox::operator::{TABLE_FORMAT, TableChange};
 
 use crate::{
     args::{Migrate, Tool},
@@ -23,7 +23,7 @@ pub(super) fn text(database: &Database, args: &Migrate, tool: Tool) -> Result<St
         ));
     }
     let mut scripts = Vec::new();
-    for change in changes(database, args)? {
+    for change in changes(args)? {
         scripts.push(database.outbox.script(&database.handle, change)?);
     }
     let sql = scripts.join("\n");
@@ -44,26 +44,27 @@ pub(super) fn text(database: &Database, args: &Migrate, tool: Tool) -> Result<St
     })
 }
 
-fn changes<'a>(database: &Database, args: &'a Migrate) -> Result<Vec<TableChange<'a>>, Failure> {
+fn changes(args: &Migrate) -> Result<Vec<TableChange<'_>>, Failure> {
     let change = match &args.take_over {
         Some(table) => TableChange::TakeOver { table },
         None if args.inbox => TableChange::Inbox,
-        None if args.down => TableChange::Down,
         None if args.end_transition => TableChange::EndTransition,
         None if args.from == 0 && args.to.is_none() => TableChange::Install,
-        None => return upgrades(args.from, args.to, super::latest(database)?),
+        None => return upgrades(args.from, args.to),
     };
     Ok(vec![change])
 }
 
-fn upgrades(from: u32, to: Option<u32>, latest: u32) -> Result<Vec<TableChange<'static>>, Failure> {
-    if from >= latest {
-        return Err(super::no_later_format(from, latest));
+fn upgrades(from: u32, to: Option<u32>) -> Result<Vec<TableChange<'static>>, Failure> {
+    if from >= TABLE_FORMAT {
+        return Err(Failure::Nothing(format!(
+            "there is no table format after {from}; the latest that this command supports is {TABLE_FORMAT}"
+        )));
     }
-    let last = to.unwrap_or(latest);
-    if from == 0 || last <= from || last > latest {
+    let last = to.unwrap_or(TABLE_FORMAT);
+    if from == 0 || last <= from || last > TABLE_FORMAT {
         return Err(Failure::Usage(format!(
-            "there is no upgrade from table format {from} to {last}; give --from the tables' format, and --to a later one up to {latest}"
+            "there is no upgrade from table format {from} to {last}; give --from the tables' format, and --to a later one up to {TABLE_FORMAT}"
         )));
     }
     Ok((from + 1..=last)

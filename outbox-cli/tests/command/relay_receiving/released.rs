@@ -18,14 +18,6 @@ use crate::{
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "belongs to a job; run scripts/test --full released"]
 async fn a_released_relay_and_a_current_one_recognize_each_others_positions() {
-    tokio::join!(
-        take_turns_with("fbb09a8"),
-        take_turns_with("30b6ab5"),
-        take_turns_with("latest")
-    );
-}
-
-async fn take_turns_with(release: &str) {
     let [servers, released] =
         ["OUTBOX_TEST_KAFKA", "OUTBOX_TEST_RELEASED"].map(|name| std::env::var(name).expect(name));
     let (db, (hooks, received), name) = (
@@ -81,10 +73,7 @@ async fn take_turns_with(release: &str) {
         .await;
         relay
     };
-    let (old, new) = (
-        &*format!("{released}/{release}/outbox"),
-        env!("CARGO_BIN_EXE_outbox"),
-    );
+    let (old, new) = (&*format!("{released}/outbox"), env!("CARGO_BIN_EXE_outbox"));
     for (first, second) in [(old, new), (new, old), (old, new)] {
         let first = start(first).await;
         send().await;
@@ -154,8 +143,7 @@ async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
     let forwards = ["a", "b", "c"]
         .map(|it| format!("'step.{it}' = {{ to = 'http.hooks', ordered = true }}\n"));
     let text = format!("[forward]\n{}{hooks}", forwards.concat());
-    let old =
-        std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it") + "/30b6ab5/outbox";
+    let old = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it") + "/outbox";
     let (new, mut rng) = (
         env!("CARGO_BIN_EXE_outbox"),
         outbox_tests::rng::Rng::from_env(),

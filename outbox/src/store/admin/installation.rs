@@ -3,7 +3,8 @@
 use outbox_migrations::{MYSQL_INSTALL, POSTGRES_INSTALL, SQLITE_INSTALL};
 
 use super::{
-    Access, Admin,
+    Access, Admin, one,
+    register::ALIVE,
     statement::{File, sql_file},
 };
 use crate::{
@@ -39,7 +40,7 @@ impl Admin {
         };
         let missing =
             format!("the outbox's tables are missing: there is no outbox named `{table}`");
-        Error::schema(match others.is_empty() {
+        Error::not_installed(match others.is_empty() {
             true => format!("{missing}; to create it, run `outbox::migrate(&pool)`"),
             false => format!(
                 "{missing}, but there is {}; to use that, give its name to `OutboxBuilder::table`, and call `set_default` on the \
@@ -53,6 +54,16 @@ impl Admin {
     pub(crate) async fn empty_history_error(&self) -> Option<Error> {
         let found = self.outboxes().await.ok().filter(|it| it.has_own)?;
         Some(empty_history(&self.outbox.settings().table, found.dialect))
+    }
+
+    /// The names of the database's other outboxes.
+    pub(crate) async fn other_outboxes(&self) -> Result<Vec<String>, sqlx::Error> {
+        Ok(self.outboxes().await?.others)
+    }
+
+    pub(crate) async fn count_running_relays(&self) -> Result<u64, sqlx::Error> {
+        let count = SQL.statement("running_relays").bind(ALIVE);
+        one(self.read(count).await?)?.rows(0)
     }
 
     async fn outboxes(&self) -> Result<Outboxes, sqlx::Error> {

@@ -44,7 +44,6 @@ pub(super) mod survey;
 pub(crate) mod testing;
 pub(super) mod topics;
 pub(crate) mod traffic;
-mod transition;
 mod undeliverable;
 pub(super) mod unrouted;
 pub(super) mod waiting;

@@ -25,8 +25,8 @@ use tokio::{
 
 pub(crate) use self::table::Table;
 use super::{
-    Admin, DbTime, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingPrivileges,
-    Session, Store, Uses, Version, Written, migrate::LATEST,
+    Admin, DbTime, Limits, ListenerAddress, ListenerFactory, Migrated, MissingPrivileges, Session,
+    Store, Uses, Version, Written, migrate::LATEST,
 };
 use crate::Error;
 
@@ -163,11 +163,7 @@ impl Store for MemoryStore {
         panic!("{NOT_FOR_RELAYS}")
     }
 
-    async fn migrate(&self) -> Result<(), Error> {
-        panic!("{NOT_FOR_RELAYS}")
-    }
-
-    fn migration_scripts(&self, _: bool) -> Vec<MigrationScript> {
+    async fn migrate(&self) -> Result<Migrated, Error> {
         panic!("{NOT_FOR_RELAYS}")
     }
 
@@ -175,23 +171,7 @@ impl Store for MemoryStore {
         panic!("{NOT_FOR_RELAYS}")
     }
 
-    async fn end_transition(&self) -> Result<(), Error> {
-        panic!("{NOT_FOR_RELAYS}")
-    }
-
-    fn transition_end_script(&self) -> String {
-        panic!("{NOT_FOR_RELAYS}")
-    }
-
-    fn down_script(&self) -> String {
-        panic!("{NOT_FOR_RELAYS}")
-    }
-
     async fn migrate_inbox(&self) -> Result<(), Error> {
-        panic!("{NOT_FOR_RELAYS}")
-    }
-
-    fn inbox_script(&self) -> String {
         panic!("{NOT_FOR_RELAYS}")
     }
 

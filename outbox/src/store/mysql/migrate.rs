@@ -10,8 +10,8 @@ use super::{
     super::{
         Table,
         migrate::{
-            DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible,
-            complete_format, decoded_too_early, is_due,
+            Migrated, MigrationScript, Migrations, SWITCH, Version, complete_format,
+            decoded_too_early, is_due,
         },
         scripts::name_is_taken,
     },
@@ -48,37 +48,16 @@ const LOCK_WAITS: [u32; 4] = [1, 2, 3, 4];
 const LOCK: &str =
     "SELECT GET_LOCK(CONCAT('outbox ', SHA2(CONCAT(IFNULL(?, DATABASE()), '.', ?), 224)), 10)";
 
-/// Divides `transition_start.sql` into the part that tries the account's privileges, and the part that creates the triggers.
+/// Divides `transition_start.sql` into the part that tries the account's privileges, and the part that creates the trigger.
 const SWITCH_RUNS_HERE: &str = "-- Migration 8 runs here.\n";
 
-/// Stops the scripts for a new database on older tables that are in use, whose rows they would leave encoded. A script cannot raise an
-/// error, but `sql_mode` rejects the text, and the server's error quotes it.
-const ONLY_IF_NEW: &str = "\
--- These scripts are for a new database. They refuse tables of an older format that have messages or relays.
-SET @outbox_refusal = NULL;
-SET @outbox_step = IF(EXISTS (SELECT 1 FROM information_schema.tables
-    WHERE table_schema = DATABASE() AND table_name = 'outbox_relays'),
-    'SELECT IF((EXISTS (SELECT 1 FROM `outbox`) OR EXISTS (SELECT 1 FROM `outbox_relays`))
-            AND NOT EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` = 8),
-        ''these scripts are for a new database but the tables are in use: print the upgrade with --from'', NULL)
-    INTO @outbox_refusal',
-    'DO 0');
-PREPARE outbox_step FROM @outbox_step;
-EXECUTE outbox_step;
-SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
-
-";
-
-/// How many rows one transaction decodes at most.
-const CHUNK: u32 = 1_000;
-
-pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
+pub(super) async fn migrate(store: &Mysql) -> Result<Migrated, Error> {
     let table = &store.outbox.settings().table;
     let mut connection = locked(store).await?;
     let known = history(table, &mut connection).await.context(OPERATION)?;
-    if complete_format(&known) >= LATEST {
-        // The tables are up to date or newer than this build, so there is nothing to apply.
-        return compatible(&known);
+    let migrated = Migrated::of(&known)?;
+    if migrated == Migrated::UpToDate {
+        return Ok(migrated);
     }
     let columns = columns(table, &mut connection).await.context(OPERATION)?;
     let has = |name: &str| columns.iter().any(|column| column == name);
@@ -94,7 +73,8 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
     } else {
         upgrade(table, &mut connection, &known).await?;
     }
-    connection.close().await.context(OPERATION)
+    connection.close().await.context(OPERATION)?;
+    Ok(migrated)
 }
 
 /// Applies the migrations that the history lacks.
@@ -103,28 +83,20 @@ async fn upgrade(
     connection: &mut MySqlConnection,
     known: &[Version],
 ) -> Result<(), Error> {
-    let is_new = match complete_format(known) {
-        0 => known.is_empty(),
-        // The scripts for a new database may have been interrupted here.
-        SWITCH => !has_transition(table, connection).await?,
-        _ => false,
-    };
+    // An install of version 0.1.0 can have stopped at the switch. Such tables have no trigger, and with a binary log, MariaDB demands
+    // SUPER even to drop one that does not exist.
+    let has_no_trigger =
+        complete_format(known) == SWITCH && !has_transition(table, connection).await?;
     if decoded_too_early(known) {
         let undo = "DELETE FROM `outbox_history` WHERE `version` = 9";
         run(table, connection, &rendered(table, undo)).await?;
     }
-    for MigrationScript {
-        version, mut sql, ..
-    } in unguarded_scripts(table, is_new)
-    {
-        if !is_due(known, version.cast_signed()) {
+    for MigrationScript { version, mut sql } in scripts(table) {
+        if !is_due(known, version) {
             continue;
         }
-        if is_new {
-            // New tables have no triggers, and with a binary log MariaDB demands SUPER even to drop one that does not exist.
+        if has_no_trigger {
             sql = sql.replace("\nDROP TRIGGER ", "\n-- DROP TRIGGER ");
-        } else if version == DECODE.unsigned_abs() {
-            decode(table, connection, &sql).await?;
         }
         run(table, connection, &sql).await?;
     }
@@ -140,13 +112,6 @@ async fn columns(
         WHERE table_schema = DATABASE() AND table_name = 'outbox'";
     let query = sqlx::query_scalar(AssertSqlSafe(rendered_script(table, COLUMNS)));
     query.fetch_all(connection).await
-}
-
-pub(super) async fn end_transition(store: &Mysql) -> Result<(), Error> {
-    let table = &store.outbox.settings().table;
-    let mut connection = locked(store).await?;
-    run(table, &mut connection, &transition_end_script(table)).await?;
-    connection.close().await.context(OPERATION)
 }
 
 /// Opens a dedicated session, and takes the migrator's lock.
@@ -210,7 +175,7 @@ async fn denied(
     let role = role(connection).await.context(OPERATION)?;
     if code(error) == Some(1419) {
         return Ok(Error::config(format!(
-            "the upgrade of the outbox's tables needs triggers, which {role} may not create or drop while the server writes a \
+            "the upgrade of the outbox's tables needs a trigger, which {role} may not create or drop while the server writes a \
              binary log (error 1419); run `SET GLOBAL log_bin_trust_function_creators = ON` or `GRANT SUPER ON *.* TO {role}`, \
              and try again"
         )));
@@ -230,42 +195,6 @@ async fn denied(
     )))
 }
 
-/// Runs the decoding script's UPDATE for one range of ids at a time, so that no row stays locked for long. A decoded row no longer
-/// matches, so an interrupted run loses only one chunk. Rows that are published meanwhile are decoded by the trigger.
-async fn decode(
-    table: &Table,
-    connection: &mut MySqlConnection,
-    script: &str,
-) -> Result<(), Error> {
-    let start = script.find(&rendered(table, "\nUPDATE `outbox` "));
-    let update = start.and_then(|start| script[start..].split(';').next());
-    let Some(update) = update else {
-        return Ok(());
-    };
-    let newest = "SELECT HEX(MAX(id)) FROM `outbox`";
-    let Some(newest) = hex_id(connection, rendered(table, newest)).await? else {
-        return Ok(());
-    };
-    let mut after = String::new();
-    loop {
-        let chunk = format!(
-            "SELECT HEX(MAX(id))
-             FROM (SELECT id FROM `outbox` WHERE id > X'{after}' AND id <= X'{newest}' ORDER BY id LIMIT {CHUNK}) AS chunk"
-        );
-        let Some(last) = hex_id(connection, rendered(table, &chunk)).await? else {
-            return Ok(());
-        };
-        let sql = format!("{update} AND id > X'{after}' AND id <= X'{last}'");
-        run(table, connection, &sql).await?;
-        after = last;
-    }
-}
-
-async fn hex_id(connection: &mut MySqlConnection, sql: String) -> Result<Option<String>, Error> {
-    let row = connection.fetch_one(AssertSqlSafe(sql)).await;
-    row.and_then(|row| row.try_get(0)).context(OPERATION)
-}
-
 pub(super) fn inbox_script(table: &Table) -> String {
     rendered(table, MIGRATIONS.scripts.inbox)
 }
@@ -279,21 +208,8 @@ pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
     made.map(drop).context(OPERATION)
 }
 
-/// Returns the migration scripts to run by hand. Those for a new database check that it is new: before anything is changed, and again
-/// before the switch, in case the earlier scripts are skipped.
-pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
-    let guard = rendered_script(table, ONLY_IF_NEW);
-    let mut scripts = unguarded_scripts(table, is_new);
-    for script in &mut scripts {
-        if is_new && (script.version == 1 || script.version == SWITCH.unsigned_abs()) {
-            script.sql.insert_str(0, &guard);
-        }
-    }
-    scripts
-}
-
 /// Returns the migration scripts. If a schema is configured, the first script creates it, as a database.
-fn unguarded_scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
+pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
     let start = MYSQL.transition_start;
     let (trial, transition_start) = start.split_once(SWITCH_RUNS_HERE).unwrap_or(("", start));
     let migrations = Migrations {
@@ -303,9 +219,9 @@ fn unguarded_scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
         },
         ..MIGRATIONS
     };
-    let mut scripts = migrations.rendered(table, is_new);
+    let mut scripts = migrations.rendered(table);
     for script in &mut scripts {
-        if script.version == SWITCH.unsigned_abs() && !is_new {
+        if script.version == SWITCH {
             script.sql.insert_str(0, &rendered_script(table, trial));
         }
     }
@@ -324,23 +240,8 @@ fn create_schema(table: &Table) -> String {
     table.schema().map(create).unwrap_or_default()
 }
 
-pub(super) fn transition_end_script(table: &Table) -> String {
-    MIGRATIONS.transition_end(table)
-}
-
-/// Returns the way back to format 6. It begins with the migrations that add the new columns and tables, which restore those that an
-/// interrupted run has already dropped.
-pub(super) fn down_script(table: &Table) -> String {
-    let migrations = MYSQL.migrations.iter();
-    let columns = migrations
-        .filter(|migration| migration.version == SWITCH - 1 || migration.version > DECODE);
-    let columns: String = columns.map(|migration| migration.sql).collect();
-    let columns = rendered_script(table, &columns);
-    format!("{columns}\n{}", MIGRATIONS.down(table))
-}
-
 /// Like [`rendered`], but also substitutes the names with which a script searches `information_schema`.
-fn rendered_script(table: &Table, sql: &str) -> String {
+pub(super) fn rendered_script(table: &Table, sql: &str) -> String {
     let schema = table.schema().map(|schema| format!("'{schema}'"));
     let configured = format!(
         "table_schema = {} AND table_name = '{}",

@@ -51,8 +51,8 @@ use self::session::Connected;
 pub(super) use self::testing::take_one;
 pub(super) use self::{publish::insert, values::bind};
 use super::{
-    Access, Admin, Dialect, Limits, ListenerAddress, ListenerFactory, MigrationScript,
-    MissingPrivileges, Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection,
+    Access, Admin, Dialect, Limits, ListenerAddress, ListenerFactory, Migrated, MissingPrivileges,
+    Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection,
     connector::Connector, lent::Lent, pool::Database, sql::expand,
 };
 use crate::Error;
@@ -189,36 +189,16 @@ impl Store for Mysql {
         )
     }
 
-    async fn migrate(&self) -> Result<(), Error> {
+    async fn migrate(&self) -> Result<Migrated, Error> {
         migrate::migrate(self).await
-    }
-
-    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table, is_new)
     }
 
     fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
         scripts::script(&self.outbox.settings().table, change)
     }
 
-    async fn end_transition(&self) -> Result<(), Error> {
-        migrate::end_transition(self).await
-    }
-
-    fn transition_end_script(&self) -> String {
-        migrate::transition_end_script(&self.outbox.settings().table)
-    }
-
-    fn down_script(&self) -> String {
-        migrate::down_script(&self.outbox.settings().table)
-    }
-
     async fn migrate_inbox(&self) -> Result<(), Error> {
         migrate::migrate_inbox(self).await
-    }
-
-    fn inbox_script(&self) -> String {
-        migrate::inbox_script(&self.outbox.settings().table)
     }
 
     fn plain_sql(&self) -> String {

@@ -5,7 +5,7 @@ use outbox_migrations::MYSQL;
 use super::{
     super::{
         Table,
-        scripts::{OLD_TABLE, TableChange, old_table, upgrade},
+        scripts::{Guards, OLD_TABLE, TableChange, old_table},
     },
     migrate, rendered,
 };
@@ -21,24 +21,32 @@ SET SESSION lock_wait_timeout = 2, sql_mode = REPLACE(REPLACE(@@SESSION.sql_mode
 /// The tool runs the application's own migrations in the same session.
 const RESTORE: &str = "SET SESSION lock_wait_timeout = @outbox_wait, sql_mode = @outbox_mode;\n";
 
-/// Accepts later formats too, because an interrupted file of several migrations is run again from its beginning.
-const GUARD: &str = "\
+const GUARDS: Guards = Guards {
+    render: migrate::rendered_script,
+    // Accepts later formats too, because an interrupted file of several migrations is run again from its beginning.
+    format: "\
 -- A script cannot raise an error, but sql_mode rejects this text, and the server's error quotes it.
 SET @outbox_refusal = (SELECT IF(COUNT(*) >= <<previous>> AND COUNT(*) = MAX(`version`), NULL,
     '<<refusal>>') FROM `outbox_history`);
 SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
-";
+",
+    stopped: "\
+SET @outbox_refusal = (SELECT IF(COUNT(*) = 0, NULL, '<<refusal>>')
+    FROM `outbox_relays` WHERE COALESCE(`knows`, 0) < 8 AND `seen_at` > UTC_TIMESTAMP(6) - INTERVAL 30 SECOND);
+SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
+",
+    decoded: "\
+SET @outbox_refusal = (SELECT IF(COUNT(*) = 1, NULL, '<<refusal>>')
+    FROM `outbox_history` WHERE `version` = 9);
+SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
+",
+};
 
 pub(super) fn script(table: &Table, change: TableChange<'_>) -> Result<String, Error> {
     let sql = match change {
         TableChange::Install => migrate::install_script(table),
-        TableChange::Upgrade { to } => {
-            upgrade(&migrate::scripts(table, false), to, &rendered(table, GUARD))?
-        }
-        // A grant covers either all tables of a database or no new one.
-        TableChange::Protect { .. } => return Ok(String::new()),
-        TableChange::EndTransition => migrate::transition_end_script(table),
-        TableChange::Down => migrate::down_script(table),
+        TableChange::Upgrade { to } => GUARDS.upgrade(table, &migrate::scripts(table), to)?,
+        TableChange::EndTransition => GUARDS.end_transition(table, MYSQL.transition_end),
         TableChange::Inbox => migrate::inbox_script(table),
         TableChange::TakeOver { table: old } => {
             let old = rendered(&old_table(old, table, "")?, "`outbox`");

@@ -1,7 +1,6 @@
 //! Applies the numbered SQL scripts from `migrations/postgres`.
 //!
-//! New tables are created in one transaction. Existing tables are upgraded in steps, so that publishers only ever wait for a short
-//! transaction. Each step takes the migration lock and reads the history again, so any migrator can continue the work of another.
+//! An install or an upgrade is one transaction, which takes the migration lock and then reads the history.
 
 use std::{
     sync::Arc,
@@ -9,19 +8,17 @@ use std::{
 };
 
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _, Transaction};
-use uuid::Uuid;
 
 use super::{
     super::{
         Table,
         migrate::{
-            DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible,
-            complete_format, decoded_too_early, is_applied, is_due,
+            DECODE, Migrated, Migrations, SWITCH, Version, decoded_too_early, is_applied, is_due,
         },
         scripts::name_is_taken,
         sql::block,
     },
-    DEFAULT_SCHEMA, Postgres, Signals, indexes,
+    DEFAULT_SCHEMA, Postgres, Signals,
     scripts::protection,
 };
 use crate::{Error, error::Context as _};
@@ -39,17 +36,15 @@ const BYTES: i32 = 3;
 const BYTES_AFTER_THE_SWITCH: &str = r#"ALTER TABLE "public"."outbox_relays" ADD COLUMN IF NOT EXISTS "knows" integer;
     INSERT INTO "public"."outbox_history" ("version", "min_reader") VALUES (3, 1)"#;
 
-/// Undoes a decoding that ran before the switch. In the scripts for a new database, it also dropped a column.
+/// Undoes a decoding that ran before the switch. That script may also have dropped a column.
 const UNDO_DECODE: &str = r#"DROP VIEW "public"."outbox_status";
     ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS "token" uuid;
     DELETE FROM "public"."outbox_history" WHERE "version" = 9"#;
 
-/// The number of rows that one transaction of the decoding reads.
-const CHUNK: i64 = 2_000;
-
-/// Starts the migration's transaction. `lock_timeout` limits the wait for another migrator.
+/// Starts the migration's transaction. `lock_timeout` limits the wait for another migrator. A statement has no time limit, because
+/// its duration depends on the size of the tables.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; \
-    SET LOCAL lock_timeout = '2s'; SET LOCAL statement_timeout = '10min'; \
+    SET LOCAL lock_timeout = '2s'; SET LOCAL statement_timeout = 0; \
     SET LOCAL idle_in_transaction_session_timeout = '1min'";
 
 /// While the migration waits for a table lock, later statements queue behind it, including those of publishers. So the migration
@@ -81,49 +76,16 @@ pub(super) fn render(table: &Table, sql: &str) -> String {
     sql.replace(&default, &Signals::of(table).notify())
 }
 
-pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
-    let known = versions(store).await?;
-    let found = complete_format(&known);
-    if (1..BYTES).contains(&found) && !is_applied(&known, SWITCH) {
-        indexes::build(store, BYTES).await.map_err(kept_waiting)?;
-    }
-    if (1..SWITCH).contains(&found) {
-        patiently(|| apply(store, SWITCH - 1)).await?;
-        indexes::build(store, SWITCH).await.map_err(kept_waiting)?;
-        patiently(|| apply(store, SWITCH)).await?;
-    }
-    if (1..DECODE).contains(&found) {
-        // An interrupted migration starts over, but only reads the rows that it has decoded.
-        let mut next = Some(Uuid::nil());
-        while let Some(after) = next {
-            next = patiently(|| decode(store, after)).await?;
-        }
-    }
-    patiently(|| apply(store, LATEST)).await
-}
-
-pub(super) async fn end_transition(store: &Postgres) -> Result<(), Error> {
-    patiently(|| try_to_end_transition(store)).await
-}
-
-/// Repeats a step while other sessions block it.
-async fn patiently<T, F: Future<Output = Result<T, Error>>>(
-    step: impl Fn() -> F,
-) -> Result<T, Error> {
+/// Tries again while other sessions block the migration.
+pub(super) async fn migrate(store: &Postgres) -> Result<Migrated, Error> {
     let began = Instant::now();
     loop {
-        match step().await {
+        match apply(store).await {
             Err(error) if error.is_retryable() && began.elapsed() < PATIENCE => {}
-            done => return done.map_err(kept_waiting),
+            Err(error) if error.is_retryable() => return Err(error.while_doing(KEPT_WAITING)),
+            done => return done,
         }
         tokio::time::sleep(PAUSE).await;
-    }
-}
-
-fn kept_waiting(error: Error) -> Error {
-    match error.is_retryable() {
-        true => error.while_doing(KEPT_WAITING),
-        false => error,
     }
 }
 
@@ -138,44 +100,44 @@ async fn lock(store: &Postgres) -> Result<Transaction<'static, sqlx::Postgres>, 
     Ok(tx)
 }
 
-/// Applies the missing scripts up to format `last`, in one transaction.
-async fn apply(store: &Postgres, last: i32) -> Result<(), Error> {
+async fn apply(store: &Postgres) -> Result<Migrated, Error> {
     let table = &store.outbox.settings().table;
     let mut tx = lock(store).await.context(MIGRATING)?;
     let known = history(store, &mut tx).await.context(MIGRATING)?;
-    let found = complete_format(&known);
-    if found >= last {
-        tx.rollback().await.context(MIGRATING)?;
-        return match found >= LATEST {
-            true => compatible(&known),
-            false => Ok(()),
-        };
+    let migrated = Migrated::of(&known)?;
+    match migrated {
+        Migrated::Created => install(table, &mut tx).await?,
+        Migrated::Upgraded { .. } => upgrade(table, &mut tx, &known).await.context(MIGRATING)?,
+        Migrated::UpToDate => {}
     }
-    if known.is_empty() {
-        install(table, &mut tx).await?;
-        return tx.commit().await.context(MIGRATING);
+    tx.commit().await.context(MIGRATING)?;
+    Ok(migrated)
+}
+
+/// Applies the migrations that the history lacks.
+async fn upgrade(
+    table: &Table,
+    tx: &mut PgConnection,
+    known: &[Version],
+) -> Result<(), sqlx::Error> {
+    if is_due(known, DECODE) {
+        tx.execute(AssertSqlSafe(render(table, STOP_AUTOVACUUM)))
+            .await?;
     }
-    if (1..SWITCH).contains(&found) {
-        let stop = AssertSqlSafe(render(table, STOP_AUTOVACUUM));
-        tx.execute(stop).await.context(MIGRATING)?;
-    }
-    tx.execute(SHORT_WAITS).await.context(MIGRATING)?;
-    for script in MIGRATIONS.rendered(table, false) {
-        let version = script.version.cast_signed();
-        if version > last || !is_due(&known, version) {
-            continue;
-        }
-        let mut steps = match version {
-            BYTES if is_applied(&known, SWITCH) => vec![render(table, BYTES_AFTER_THE_SWITCH)],
-            SWITCH if decoded_too_early(&known) => vec![render(table, UNDO_DECODE), script.sql],
+    tx.execute(SHORT_WAITS).await?;
+    let scripts = MIGRATIONS.rendered(table).into_iter();
+    for script in scripts.filter(|script| is_due(known, script.version)) {
+        let mut steps = match script.version {
+            BYTES if is_applied(known, SWITCH) => vec![render(table, BYTES_AFTER_THE_SWITCH)],
+            SWITCH if decoded_too_early(known) => vec![render(table, UNDO_DECODE), script.sql],
             _ => vec![script.sql],
         };
-        steps.extend(protection(table, script.version..=script.version));
+        steps.extend(protection(table, script.version.unsigned_abs()));
         for sql in steps {
-            tx.execute(AssertSqlSafe(sql)).await.context(MIGRATING)?;
+            tx.execute(AssertSqlSafe(sql)).await?;
         }
     }
-    tx.commit().await.context(MIGRATING)
+    Ok(())
 }
 
 async fn install(table: &Table, tx: &mut PgConnection) -> Result<(), Error> {
@@ -187,39 +149,6 @@ async fn install(table: &Table, tx: &mut PgConnection) -> Result<(), Error> {
         }
         installed => installed.map(drop).context(MIGRATING),
     }
-}
-
-/// Decodes one chunk of rows. Returns the id after which the next chunk begins, unless this one was the last.
-async fn decode(store: &Postgres, after: Uuid) -> Result<Option<Uuid>, Error> {
-    const DECODING: &str = "decoding the outbox's rows";
-    // The commit of the last migration also makes the chunks durable.
-    const SETTINGS: &str = "SET LOCAL synchronous_commit = off; SET LOCAL jit = off; \
-        SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off";
-    let mut tx = lock(store).await.context(DECODING)?;
-    let mut last = None;
-    if complete_format(&history(store, &mut tx).await.context(DECODING)?) < DECODE {
-        tx.execute(SETTINGS).await.context(DECODING)?;
-        let table = &store.outbox.settings().table;
-        let sql = render(table, block!("sql/migrate.sql", decode));
-        let chunk = sqlx::query_scalar::<_, Uuid>(AssertSqlSafe(sql))
-            .persistent(false)
-            .bind(after)
-            .bind(CHUNK);
-        last = chunk.fetch_all(&mut *tx).await.context(DECODING)?.pop();
-    }
-    tx.commit().await.context(DECODING)?;
-    Ok(last)
-}
-
-async fn try_to_end_transition(store: &Postgres) -> Result<(), Error> {
-    const ENDING: &str = "ending the transition";
-    let table = &store.outbox.settings().table;
-    let mut tx = lock(store).await.context(ENDING)?;
-    let end = MIGRATIONS.transition_end(table);
-    for sql in [render(table, STOP_AUTOVACUUM), SHORT_WAITS.to_owned(), end] {
-        tx.execute(AssertSqlSafe(sql)).await.context(ENDING)?;
-    }
-    tx.commit().await.context(ENDING)
 }
 
 /// Fails if there are subscribers, and a publication has the table's inserts without a row filter on `subscriber`.
@@ -290,19 +219,6 @@ pub(super) async fn migrate_inbox(store: &Postgres) -> Result<(), Error> {
     let made = tx.execute(AssertSqlSafe(inbox_script(table))).await;
     made.context(OPERATION)?;
     tx.commit().await.context(OPERATION)
-}
-
-fn create_schema(schema: &str) -> String {
-    format!("CREATE SCHEMA IF NOT EXISTS \"{schema}\";\n")
-}
-
-/// Returns the scripts for running by hand. If a schema is configured, the first script creates it.
-pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
-    let mut scripts = MIGRATIONS.rendered(table, is_new);
-    if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
-        first.sql.insert_str(0, &create_schema(schema));
-    }
-    scripts
 }
 
 pub(super) async fn versions(store: &Postgres) -> Result<Vec<Version>, Error> {

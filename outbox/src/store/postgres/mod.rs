@@ -13,7 +13,6 @@ mod connect;
 mod engine;
 mod group_claim;
 mod in_order;
-mod indexes;
 mod lanes;
 mod listed;
 mod migrate;
@@ -50,7 +49,7 @@ pub(super) use self::{
 };
 use self::{session::Connected, signals::Signals};
 use super::{
-    Admin, Dialect, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingPrivileges,
+    Admin, Dialect, Limits, ListenerAddress, ListenerFactory, Migrated, MissingPrivileges,
     Prepared, Session, Settings, Store, Uses, Version, pool::Database, sql::expand,
 };
 use crate::Error;
@@ -172,29 +171,13 @@ impl Store for Postgres {
         )
     }
 
-    async fn migrate(&self) -> Result<(), Error> {
+    async fn migrate(&self) -> Result<Migrated, Error> {
         engine::check(self, "migrating the outbox's tables").await?;
         migrate::migrate(self).await
     }
 
-    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table, is_new)
-    }
-
     fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
         scripts::script(&self.outbox.settings().table, change)
-    }
-
-    async fn end_transition(&self) -> Result<(), Error> {
-        migrate::end_transition(self).await
-    }
-
-    fn transition_end_script(&self) -> String {
-        migrate::MIGRATIONS.transition_end(&self.outbox.settings().table)
-    }
-
-    fn down_script(&self) -> String {
-        migrate::MIGRATIONS.down(&self.outbox.settings().table)
     }
 
     async fn check_capture(&self) -> Result<(), Error> {
@@ -207,10 +190,6 @@ impl Store for Postgres {
 
     async fn check_inbox(&self) -> Result<(), Error> {
         privileges::check_inbox(self).await
-    }
-
-    fn inbox_script(&self) -> String {
-        migrate::inbox_script(&self.outbox.settings().table)
     }
 
     fn plain_sql(&self) -> String {

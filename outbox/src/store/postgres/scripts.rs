@@ -1,14 +1,11 @@
 //! The scripts for migration tools on Postgres.
 
-use std::ops::RangeInclusive;
-
 use outbox_migrations::{POSTGRES, POSTGRES_INSTALL, POSTGRES_PROTECT};
 
 use super::{
     super::{
         Table,
-        migrate::LATEST,
-        scripts::{OLD_TABLE, TableChange, old_table, upgrade},
+        scripts::{Guards, OLD_TABLE, TableChange, old_table},
     },
     DEFAULT_SCHEMA,
     migrate::{MIGRATIONS, inbox_script, render},
@@ -29,7 +26,9 @@ const RESTORE_TIMEOUT: &str = "\
 DO $$ BEGIN PERFORM set_config('lock_timeout', nullif(current_setting('outbox.lock_timeout', true), ''), true); END $$;
 ";
 
-const GUARD: &str = r#"-- This fails outside a transaction, and keeps other migrators out.
+const GUARDS: Guards = Guards {
+    render,
+    format: r#"-- This fails outside a transaction, and keeps other migrators out.
 LOCK TABLE "public"."outbox_history" IN EXCLUSIVE MODE;
 
 DO $$
@@ -39,32 +38,44 @@ BEGIN
     END IF;
 END
 $$;
-"#;
+"#,
+    stopped: r#"DO $$
+BEGIN
+    IF EXISTS (SELECT FROM "public"."outbox_relays"
+        WHERE coalesce("knows", 0) < 8 AND "seen_at" > clock_timestamp() - interval '30 seconds')
+    THEN
+        RAISE '<<refusal>>';
+    END IF;
+END
+$$;
+"#,
+    decoded: r#"DO $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM "public"."outbox_history" WHERE "version" = 9) THEN
+        RAISE '<<refusal>>';
+    END IF;
+END
+$$;
+"#,
+};
 
 pub(super) fn script(table: &Table, change: TableChange<'_>) -> Result<String, Error> {
     let sql = match change {
         TableChange::Install => render(table, POSTGRES_INSTALL),
         TableChange::Upgrade { to } => {
-            let scripts = MIGRATIONS.rendered(table, false);
+            let scripts = MIGRATIONS.rendered(table);
             // SQLAlchemy takes a colon before a word for a bind parameter. The patterns match the same texts with the brackets.
-            let sql = upgrade(&scripts, to, &render(table, GUARD))?
+            let sql = GUARDS
+                .upgrade(table, &scripts, to)?
                 .replace("(?:version", "(?:[v]ersion")
                 .replace("(?:k", "(?:[k]")
                 .replace("(?:never", "(?:[n]ever");
-            match protection(table, to..=to) {
+            match protection(table, to) {
                 Some(protection) => format!("{sql}\n{protection}"),
                 None => sql,
             }
         }
-        TableChange::Protect { from } => {
-            // This step is printed with the numbered migrations, whose text never changes.
-            let sql = protection(table, from.saturating_add(1)..=LATEST.unsigned_abs());
-            return Ok(sql
-                .map(|sql| format!("{LOCK_TIMEOUT}\n{sql}"))
-                .unwrap_or_default());
-        }
-        TableChange::EndTransition => MIGRATIONS.transition_end(table),
-        TableChange::Down => MIGRATIONS.down(table),
+        TableChange::EndTransition => GUARDS.end_transition(table, POSTGRES.transition_end),
         TableChange::Inbox => inbox_script(table),
         TableChange::TakeOver { table: old } => take_over(table, old)?,
     };
@@ -73,14 +84,11 @@ pub(super) fn script(table: &Table, change: TableChange<'_>) -> Result<String, E
     ))
 }
 
-/// Returns the step that protects the tables of these migrations, unless its list has none of them.
-pub(super) fn protection(table: &Table, migrations: RangeInclusive<u32>) -> Option<String> {
-    let is_listed = |version| POSTGRES_PROTECT.contains(&format!("  ({version}, "));
-    migrations.clone().any(is_listed).then(|| {
-        render(table, POSTGRES_PROTECT)
-            .replace("<<first>>", &migrations.start().to_string())
-            .replace("<<last>>", &migrations.end().to_string())
-    })
+/// Returns the step that protects the tables of this migration, unless its list has none of them.
+pub(super) fn protection(table: &Table, version: u32) -> Option<String> {
+    POSTGRES_PROTECT
+        .contains(&format!("  ({version}, "))
+        .then(|| render(table, POSTGRES_PROTECT).replace("<<version>>", &version.to_string()))
 }
 
 fn take_over(table: &Table, old: &str) -> Result<String, Error> {

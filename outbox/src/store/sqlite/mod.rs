@@ -36,9 +36,9 @@ pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
 pub(super) use self::{publish::insert, values::bind};
 use super::{
-    Access, Admin, Claims as _, Executor, Limits, ListenerAddress, ListenerFactory,
-    MigrationScript, MissingPrivileges, On, Prepared, ServerId, ServerStatus, Session, Settings,
-    Store, Uses, Version, admin::Connection, pool::Database, sql::expand_for_sqlite,
+    Access, Admin, Claims as _, Executor, Limits, ListenerAddress, ListenerFactory, Migrated,
+    MissingPrivileges, On, Prepared, ServerId, ServerStatus, Session, Settings, Store, Uses,
+    Version, admin::Connection, pool::Database, sql::expand_for_sqlite,
 };
 use crate::{Error, error::Context as _};
 
@@ -151,36 +151,16 @@ impl Store for Sqlite {
         format!("{} {table}", options.get_filename().display())
     }
 
-    async fn migrate(&self) -> Result<(), Error> {
+    async fn migrate(&self) -> Result<Migrated, Error> {
         migrate::migrate(self).await
-    }
-
-    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table, is_new)
     }
 
     fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
         scripts::script(&self.outbox.settings().table, change)
     }
 
-    async fn end_transition(&self) -> Result<(), Error> {
-        migrate::end_transition(self).await
-    }
-
-    fn transition_end_script(&self) -> String {
-        migrate::transition_end_script(&self.outbox.settings().table)
-    }
-
-    fn down_script(&self) -> String {
-        migrate::down_script(&self.outbox.settings().table)
-    }
-
     async fn migrate_inbox(&self) -> Result<(), Error> {
         migrate::migrate_inbox(self).await
-    }
-
-    fn inbox_script(&self) -> String {
-        migrate::inbox_script(&self.outbox.settings().table)
     }
 
     fn plain_sql(&self) -> String {

@@ -10,7 +10,7 @@ async fn on_a_connection(order: OrderPlaced, pool: sqlx::SqlitePool) -> Result<(
 }
 
 async fn of_no_pool(mut conn: sqlx::SqliteConnection) -> Result<(), outbox::Error> {
-    outbox::migrate(&mut conn).await
+    outbox::migrate(&mut conn).await.map(drop)
 }
 
 fn main() {}

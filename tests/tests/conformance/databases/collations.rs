@@ -5,6 +5,7 @@ use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{Order, TASKS},
     relay,
+    tables::scripts,
     wait::{LONG, within},
 };
 use uuid::Uuid;
@@ -12,14 +13,14 @@ use uuid::Uuid;
 on_every_database! {
     postgres: [
         a_changed_collation_hides_no_messages_or_dedup_keys,
-        an_upgrade_replaces_the_indexes_of_small_and_large_tables,
+        an_upgrade_names_the_invalid_index_of_an_interrupted_build,
         a_duplicated_dedup_key_does_not_stop_a_migration,
     ]
 }
 
 /// Creates tables of format 2 that are in use.
 async fn of_version_two(db: &Db) {
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("there are some");
+    let scripts = scripts(db, "outbox");
     for script in &scripts[..2] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
@@ -121,30 +122,19 @@ async fn indexes(db: &Db) -> (i64, i64) {
     (db.scalar(old).await, db.scalar(new).await)
 }
 
-async fn an_upgrade_replaces_the_indexes_of_small_and_large_tables(db: Db) {
-    for is_large in [false, true] {
+async fn an_upgrade_names_the_invalid_index_of_an_interrupted_build(db: Db) {
+    for index in ["outbox_claim_c", "outbox_waiting"] {
         let db = db.empty().await;
         of_version_two(&db).await;
-        if is_large {
-            db.execute("INSERT INTO outbox (topic, payload) SELECT 'lab.more', '{}' FROM generate_series(1, 12000)")
-                .await;
-        }
-        // Simulate the leftovers of interrupted migrations.
-        for index in ["outbox_claim_c", "outbox_waiting", "outbox_old_dedup"] {
-            db.execute(&format!(
-                "CREATE INDEX {index} ON outbox (topic); \
-                 UPDATE pg_index SET indisvalid = false WHERE indexrelid = '{index}'::regclass"
-            ))
-            .await;
-        }
+        db.execute(&format!(
+            "CREATE INDEX {index} ON outbox (topic); UPDATE pg_index SET indisvalid = false WHERE indexrelid = '{index}'::regclass"
+        ))
+        .await;
+        let error = each!(db, pool => db.outbox().migrate(pool).await).expect_err(index);
+        assert!(error.to_string().contains("drop"), "{error}");
+        db.execute(&format!("DROP INDEX {index}")).await;
         migrate(&db).await;
-        assert_eq!(indexes(&db).await, (0, 6), "large: {is_large}");
-
-        // Publishers of format 2 look up dedup keys in the database's collation.
-        let of_old_publishers = "SELECT count(*) FROM pg_index WHERE indexrelid = to_regclass('outbox_old_dedup') AND indisvalid";
-        assert_eq!(db.scalar(of_old_publishers).await, 1);
-        each!(db, pool => db.outbox().end_transition(pool).await).expect("ends");
-        assert_eq!(db.scalar(of_old_publishers).await, 0);
+        assert_eq!(indexes(&db).await, (0, 6), "{index}");
         db.remove().await;
     }
 }
@@ -161,8 +151,7 @@ async fn a_duplicated_dedup_key_does_not_stop_a_migration(db: Db) {
         db.execute("INSERT INTO outbox (topic, payload, dedup_key) VALUES ('laba7', '{}', 'ka7')")
             .await;
         if by_hand {
-            let scripts = each!(db, pool => db.outbox().migration_scripts(pool));
-            for script in &scripts.expect("there are some")[2..] {
+            for script in &scripts(&db, "outbox")[2..] {
                 db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
             }
         } else {

@@ -257,7 +257,7 @@ async fn a_claim_whose_connection_vanishes_is_rolled_back(db: Db) {
 
 /// The statements of all scripts, one by one.
 fn statements(db: &Db) -> Vec<String> {
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("scripts");
+    let scripts = outbox_tests::tables::scripts(db, "outbox");
     let sql: String = scripts.iter().map(|script| script.sql.as_str()).collect();
     let lines = sql
         .lines()

@@ -10,7 +10,7 @@ use outbox_tests::{
 
 on_every_database! {
     all: [invalid_identifiers_are_rejected_as_names, two_outboxes_share_a_database],
-    postgres: [odd_names_are_quoted, the_longest_name_is_upgraded_and_taken_back],
+    postgres: [odd_names_are_quoted, the_longest_name_is_upgraded],
     // This test's sessions use a setting that PgBouncer rejects.
     direct: [only_the_qualified_table_is_touched],
     sqlite: [a_keyword_can_name_a_table]
@@ -102,25 +102,20 @@ async fn odd_names_are_quoted(db: Db) {
     }
 }
 
-async fn the_longest_name_is_upgraded_and_taken_back(db: Db) {
+async fn the_longest_name_is_upgraded(db: Db) {
     let name = "x".repeat(50);
     let builder = db.outbox_builder().table(format!("My-App.{name}"));
     let outbox = builder.build().expect("a good name");
-    let scripts = each!(db, pool => outbox.migration_scripts(pool)).expect("the scripts");
+    let scripts = outbox_tests::tables::scripts(&db, &format!("My-App.{name}"));
     for script in &scripts[..6] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
     let checks = format!(
         "SELECT count(*) FROM pg_constraint WHERE contype = 'c' AND conrelid = '\"My-App\".{name}'::regclass"
     );
-    for _ in 0..2 {
-        assert_eq!(db.scalar(&checks).await, 9);
-        works(&db, &outbox).await;
-        assert_eq!(db.scalar(&checks).await, 0);
-        assert!(each!(db, pool => outbox.end_transition(pool).await).expect("ends"));
-        let down = each!(db, pool => outbox.down_script(pool)).expect("the script");
-        db.execute(&format!("BEGIN; {down} COMMIT")).await;
-    }
+    assert_eq!(db.scalar(&checks).await, 9);
+    works(&db, &outbox).await;
+    assert_eq!(db.scalar(&checks).await, 0);
 }
 
 async fn a_keyword_can_name_a_table(db: Db) {

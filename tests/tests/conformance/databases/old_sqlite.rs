@@ -31,11 +31,9 @@ fn pool(db: &Db) -> &SqlitePool {
     &file.pool
 }
 
-/// The migration scripts for these table formats, as `outbox migrate --print` prints them.
+/// The migration scripts for these table formats.
 fn scripts(db: &Db, versions: std::ops::RangeInclusive<u32>, table: &str) -> String {
-    let outbox = db.outbox_builder().table(table).build();
-    let scripts = outbox.expect("a good name").migration_scripts(pool(db));
-    let scripts = scripts.expect("scripts").into_iter();
+    let scripts = outbox_tests::tables::scripts(db, table).into_iter();
     let chosen = scripts.filter(|script| versions.contains(&script.version));
     chosen
         .map(|script| format!("BEGIN;\n{}COMMIT;\n", script.sql))

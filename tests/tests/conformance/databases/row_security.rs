@@ -111,7 +111,7 @@ async fn a_pause_that_is_hidden_from_the_relay_is_an_error(db: Db) {
 
 async fn an_upgrade_keeps_privileges_and_policies(db: Db) {
     let db = db.empty().await;
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
+    let scripts = outbox_tests::tables::scripts(&db, "outbox");
     for script in &scripts[..6] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }

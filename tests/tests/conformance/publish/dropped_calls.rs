@@ -38,7 +38,7 @@ async fn call(db: &Db, n: usize, tables: &str, dead: uuid::Uuid) {
     let outbox = db.outbox();
     let gone = Duration::ZERO;
     each!(db, pool => match n {
-        0 => outbox.migrate(pool).await.expect("migrates"),
+        0 => { outbox.migrate(pool).await.expect("migrates"); }
         1 => {
             let other = db.outbox_builder().table(tables).build().expect("an outbox");
             other.migrate(pool).await.expect("migrates");

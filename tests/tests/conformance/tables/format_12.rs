@@ -5,12 +5,12 @@ use outbox::{
     publish::Fate,
     source::{Options, Record},
 };
-use outbox_tests::{Db, each, on_every_database, relay, wait::secs};
+use outbox_tests::{Db, each, on_every_database, relay, tables::scripts, wait::secs};
 
 use super::{
     released::load,
     shop::{self, Seen, messages, production},
-    upgrades::{run_by_client, scripts, upgrade},
+    upgrades::{run_by_client, upgrade},
 };
 use crate::receive::log::Log;
 
@@ -127,7 +127,7 @@ async fn released_tables_are_upgraded_by_the_library(db: Db) {
 
 async fn released_tables_are_upgraded_by_the_printed_scripts(db: Db) {
     let db = load(&db, "fbb09a8").await;
-    for script in &scripts(&db, &db.outbox())[12..] {
+    for script in &scripts(&db, "outbox")[12..] {
         run_by_client(&db, &script.sql).expect("the script runs");
     }
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");

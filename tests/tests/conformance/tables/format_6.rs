@@ -1,11 +1,15 @@
 //! The tables that the release with format 6 wrote, which use every feature that has an encoding.
 
-use outbox_tests::{Db, each, on_every_database};
+use outbox_tests::{
+    Db, each, on_every_database,
+    tables::{assert_same_tables, scripts},
+};
 
 use super::{
     released::load,
     shop,
-    upgrades::{go_down, run_by_client, scripts, upgrade, versions},
+    transition::has_transition,
+    upgrades::{run_by_client, upgrade},
 };
 
 on_every_database! {
@@ -15,15 +19,13 @@ on_every_database! {
         #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_are_upgraded_by_the_printed_scripts,
         #[ignore = "needs the program sqlite3; run scripts/test"]
-        released_tables_survive_the_way_down_and_up,
-        #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_are_upgraded_after_each_partial_upgrade,
     ],
     mariadb: [released_tables_are_upgraded_after_any_statement_was_the_last],
 }
 
 /// Checks that no fact is still encoded, and that the control rows have moved.
-async fn is_decoded(db: &Db) {
+pub(super) async fn is_decoded(db: &Db) {
     for (rows, expected) in [
         ("outbox WHERE topic LIKE '%@%' OR topic LIKE '%/%'", 0),
         ("outbox WHERE version <> 1", 0),
@@ -46,7 +48,6 @@ async fn is_decoded(db: &Db) {
             "outbox_settings WHERE name = 'environment' AND value = 'prod'",
             1,
         ),
-        ("outbox_settings WHERE name = 'transition'", 1),
         ("outbox_subscribers", 4),
         (
             "outbox_schedules WHERE topic = 'reports.yearly' AND last_tick IS NOT NULL",
@@ -64,6 +65,7 @@ async fn is_decoded(db: &Db) {
 }
 
 async fn delivers_everything(db: Db) {
+    assert!(!has_transition(&db).await);
     is_decoded(&db).await;
     shop::delivers_everything(&db).await;
     // One message is due in 2046.
@@ -79,36 +81,17 @@ async fn released_tables_are_upgraded_by_the_library(db: Db) {
 
 async fn released_tables_are_upgraded_by_the_printed_scripts(db: Db) {
     let db = load(&db, "d47032a").await;
-    for script in &scripts(&db, &db.outbox())[6..] {
+    for script in &scripts(&db, "outbox")[6..] {
         run_by_client(&db, &script.sql).expect("the script runs");
     }
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
     delivers_everything(db).await;
 }
 
-async fn released_tables_survive_the_way_down_and_up(db: Db) {
-    let db = load(&db, "d47032a").await;
-    let routes = async || {
-        let routes = format!(
-            "SELECT {} FROM outbox ORDER BY id",
-            db.as_number("length(topic) + version")
-        );
-        db.scalars(&routes).await
-    };
-    let before = routes().await;
-    upgrade(&db).await;
-    go_down(&db).expect("goes back");
-    assert_eq!(versions(&db).await, [1, 2, 3, 4, 5, 6]);
-    assert_eq!(routes().await, before);
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 4);
-    upgrade(&db).await;
-    delivers_everything(db).await;
-}
-
 async fn released_tables_are_upgraded_after_each_partial_upgrade(db: Db) {
     for last in [7, 8] {
         let db = load(&db, "d47032a").await;
-        for script in &scripts(&db, &db.outbox())[6..last] {
+        for script in &scripts(&db, "outbox")[6..last] {
             run_by_client(&db, &script.sql).expect("the script runs");
         }
         let checked = each!(db, pool => db.outbox().check(pool).await);
@@ -120,7 +103,8 @@ async fn released_tables_are_upgraded_after_each_partial_upgrade(db: Db) {
 
 /// MySQL commits each DDL statement by itself, so a script can end after any of them.
 async fn released_tables_are_upgraded_after_any_statement_was_the_last(db: Db) {
-    let all = scripts(&db, &db.outbox());
+    let all = scripts(&db, "outbox");
+    let current = db.clone();
     let sql: String = all[6..].iter().map(|script| &*script.sql).collect();
     let ends = sql.match_indices(";\n").map(|(at, _)| at + 2);
     let commits = ends.filter(|end| {
@@ -135,6 +119,7 @@ async fn released_tables_are_upgraded_after_any_statement_was_the_last(db: Db) {
         run_by_client(&db, &format!("{}COMMIT;", &sql[..end])).expect("the first part runs");
         upgrade(&db).await;
         is_decoded(&db).await;
+        assert_same_tables(&db, &current).await;
         db.remove().await;
     }
 }

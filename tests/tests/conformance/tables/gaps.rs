@@ -5,11 +5,11 @@ use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::TASKS,
     scaled,
-    tables::{Owned, assert_same_tables},
+    tables::{Owned, assert_same_tables, bare_scripts},
     try_relay,
 };
 
-use super::upgrades::{go_down, run_by_client, script, scripts, upgrade, versions};
+use super::upgrades::{run_by_client, script, upgrade, versions};
 
 on_every_database! {
     unpooled: [
@@ -21,7 +21,7 @@ on_every_database! {
 }
 
 async fn a_gap_is_reported_and_migrate_fills_it(db: Db) {
-    let all = scripts(&db, &db.outbox());
+    let all = bare_scripts(&db);
     let skips = [8, 3, 4, 6, 7, 9, 10, 11, 12];
     for skipped in skips.into_iter().take(scaled(2, skips.len())) {
         let owned = Owned::of_format(&db, 2).await;
@@ -53,8 +53,8 @@ async fn a_gap_is_reported_and_migrate_fills_it(db: Db) {
             .execute("INSERT INTO outbox (topic, payload) VALUES ('a', '{}')")
             .await;
         upgrade(&regular.db).await;
+        run_by_client(old, &script(old, TableChange::EndTransition)).expect("ends");
         assert_same_tables(&owned.admin, &regular.admin).await;
-        go_down(old).expect("goes back");
         regular.remove().await;
         owned.remove().await;
     }

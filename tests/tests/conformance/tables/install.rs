@@ -3,17 +3,15 @@
 use outbox::operator::TableChange;
 use outbox_tests::{
     Db, Server, each, on_every_database,
-    tables::{Owned, assert_same_tables},
+    tables::{Owned, assert_same_tables, scripts},
 };
 
-use super::upgrades::{go_down, run, run_by_client, script, scripts, upgrade, versions};
+use super::upgrades::{run, run_by_client, script, upgrade, versions};
 
 on_every_database! {
     unpooled: [
         #[ignore = "needs the program sqlite3; run scripts/test"]
         an_install_gives_the_same_tables_as_the_migrations,
-        #[ignore = "needs the program sqlite3; run scripts/test"]
-        installed_tables_can_be_taken_back_and_upgraded_again,
         #[ignore = "needs the program sqlite3; run scripts/test"]
         the_install_script_refuses_older_tables,
     ],
@@ -31,26 +29,11 @@ async fn an_install_gives_the_same_tables_as_the_migrations(db: Db) {
     }
     let (installed, migrated) = (Owned::like(&db).await, Owned::like(&db).await);
     run_by_client(&installed.db, &sql).expect("installs");
-    let replay = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
-    run(&migrated.db, &replay).await;
+    run(&migrated.db, &scripts(&db, "outbox")).await;
     assert_same_tables(&installed.admin, &migrated.admin).await;
     assert_same_tables(&db, &migrated.admin).await;
     installed.remove().await;
     migrated.remove().await;
-}
-
-async fn installed_tables_can_be_taken_back_and_upgraded_again(db: Db) {
-    let owned = Owned::like(&db).await;
-    upgrade(&owned.db).await;
-    owned
-        .db
-        .execute("INSERT INTO outbox (topic, lane, payload) VALUES ('a', 8, '{}')")
-        .await;
-    go_down(&owned.db).expect("goes back");
-    assert_eq!(owned.db.count("topic = 'a/07'").await, 1);
-    upgrade(&owned.db).await;
-    assert_eq!(owned.db.count("topic = 'a' AND lane = 8").await, 1);
-    owned.remove().await;
 }
 
 async fn the_install_script_refuses_older_tables(db: Db) {
@@ -64,14 +47,20 @@ async fn the_install_script_refuses_older_tables(db: Db) {
 async fn an_install_needs_no_super_with_a_binary_log(_: Db) {
     let server = Server::mariadb(&["log-bin=binlog", "server-id=1"]);
     let db = Db::on(&server).await;
-    let replay = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
-    // The release with format 12 stopped at format 8 on such a server.
-    for format in [0, 8] {
-        let owned = Owned::like(&db).await;
-        run(&owned.db, &replay[..format]).await;
-        upgrade(&owned.db).await;
-        assert_same_tables(&owned.admin, &db).await;
-    }
+    let new = Owned::like(&db).await;
+    upgrade(&new.db).await;
+    assert_same_tables(&new.admin, &db).await;
+
+    // On such a server, an install by the release with format 12 stopped at format 8, without a trigger.
+    let stopped = Owned::like(&db).await;
+    run(&stopped.admin, &scripts(&db, "outbox")[..8]).await;
+    stopped
+        .admin
+        .execute("DROP TRIGGER outbox_decode_set; DELETE FROM outbox_settings")
+        .await;
+    upgrade(&stopped.db).await;
+    assert_same_tables(&stopped.admin, &db).await;
+
     let by_hand = Owned::like(&db).await;
     run_by_client(&by_hand.db, &script(&db, TableChange::Install)).expect("installs");
 }
@@ -79,7 +68,7 @@ async fn an_install_needs_no_super_with_a_binary_log(_: Db) {
 /// MySQL commits each DDL statement by itself. The other databases install in one transaction.
 async fn an_interrupted_install_is_completed(db: Db) {
     let install = script(&db, TableChange::Install);
-    let first_migration = scripts(&db, &db.outbox()).swap_remove(0).sql;
+    let first_migration = scripts(&db, "outbox").swap_remove(0).sql;
     for (sql, by_script) in [
         (&install, false),
         (&install, true),

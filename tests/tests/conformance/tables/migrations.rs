@@ -1,8 +1,10 @@
 //! Creating the tables, coexisting with other migrators, and compatibility between table formats.
 
+use outbox::operator::Migrated;
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASKS, Task},
+    tables::scripts,
     try_relay,
     wait::{LONG, within},
     worker::Workers,
@@ -14,6 +16,7 @@ on_every_database! {
     all: [
         sixteen_processes_migrate_at_once,
         migrating_again_changes_nothing,
+        one_of_several_migrators_reports_the_creation,
         the_error_names_missing_tables,
         newer_tables_are_used_while_they_are_compatible,
         newer_tables_are_rejected_once_they_are_incompatible,
@@ -21,7 +24,7 @@ on_every_database! {
     // sqlx's own migrator uses prepared statements that outlive a transaction.
     unpooled: [the_applications_own_migrations_are_left_alone],
     postgres: [
-        a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing,
+        a_failed_upgrade_changes_nothing,
         the_constraint_names_the_broken_rule_without_the_message,
     ],
 }
@@ -88,12 +91,35 @@ async fn sixteen_processes_migrate_at_once(db: Db) {
     db.remove().await;
 }
 
+async fn one_of_several_migrators_reports_the_creation(db: Db) {
+    let outbox = db
+        .outbox_builder()
+        .table("letters")
+        .build()
+        .expect("a name");
+    let error = each!(db, pool => outbox.check(pool).await).expect_err("has no tables");
+    assert!(
+        error.is_not_installed() && error.is_schema_mismatch(),
+        "{error}"
+    );
+    let migrate = async || each!(db, pool => outbox.migrate(pool).await).expect("migrates");
+    let results = <[_; 3]>::from(tokio::join!(migrate(), migrate(), migrate()));
+    let count = |wanted| results.iter().filter(|it| **it == wanted).count();
+    assert_eq!([Migrated::Created, Migrated::UpToDate].map(count), [1, 2]);
+    let others = each!(db, pool => outbox.other_outboxes(pool).await);
+    assert_eq!(others.expect("lists"), ["outbox"]);
+}
+
 async fn migrating_again_changes_nothing(db: Db) {
     db.publish(&Task::named("kept")).await;
     let history = "SELECT count(*) FROM outbox_history";
     let before = db.scalar(history).await;
     assert!(before > 0, "the history says what was applied");
-    each!(db, pool => db.outbox().migrate(pool).await).expect("a second run is no error");
+    let migrated = each!(db, pool => db.outbox().migrate(pool).await);
+    assert_eq!(
+        migrated.expect("a second run is no error"),
+        Migrated::UpToDate
+    );
     assert_eq!(db.scalar(history).await, before);
     assert_eq!(db.count("1 = 1").await, 1, "the message is still there");
 }
@@ -165,9 +191,9 @@ async fn newer_tables_are_rejected_once_they_are_incompatible(db: Db) {
     );
 }
 
-async fn a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing(db: Db) {
+async fn a_failed_upgrade_changes_nothing(db: Db) {
     let db = db.empty().await;
-    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
+    let scripts = scripts(&db, "outbox");
     for script in &scripts[..6] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
@@ -181,7 +207,8 @@ async fn a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing(db
     each!(db, pool => db.outbox().migrate(pool).await).expect_err("is interrupted");
     let decoded =
         "topic = 'lab.task' AND subscriber = 'audit' AND lane = 8 AND message_id = id AND seq = 0";
-    assert_eq!(db.count(decoded).await, 10_000, "whole chunks are kept");
+    assert_eq!(db.count("topic = 'lab.task@audit/07'").await, 11_000);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_history").await, 6);
     let error = each!(db, pool => db.outbox().check(pool).await).expect_err("no relay may start");
     assert!(error.is_schema_mismatch(), "{error}");
 

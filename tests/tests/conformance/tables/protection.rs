@@ -5,10 +5,10 @@ use outbox_tests::{
     Db, Recorder, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    tables::Owned,
+    tables::{Owned, scripts},
 };
 
-use super::upgrades::{run, run_by_client, script, scripts, upgrade};
+use super::upgrades::{run, run_by_client, script, upgrade};
 use crate::support::{all_delivered, drained};
 
 on_every_database! {
@@ -24,17 +24,16 @@ const SECURE: &str =
 enum By {
     Library,
     ToolScripts,
-    ReleasedScripts,
 }
 
 /// Locks down each table of an older format, and upgrades. `is_open` is a condition on `pg_class`, which no relation may meet.
 async fn upgrade_stays_closed(db: &Db, lockdown: &str, is_open: &str) {
-    let all = scripts(db, &db.outbox());
+    let all = scripts(db, "outbox");
     for (from, by) in [
         (1, By::Library),
         (6, By::Library),
         (2, By::ToolScripts),
-        (6, By::ReleasedScripts),
+        (6, By::ToolScripts),
     ] {
         let owned = Owned::like(db).await;
         let Owned { admin, db, role } = &owned;
@@ -65,14 +64,6 @@ async fn upgrade_stays_closed(db: &Db, lockdown: &str, is_open: &str) {
                     run_by_client(db, &script(db, TableChange::Upgrade { to })).expect("upgrades");
                     assert_eq!(db.scalar(&open).await, 0, "in format {to}");
                 }
-            }
-            By::ReleasedScripts => {
-                run(db, &all[from as usize..]).await;
-                assert!(
-                    db.scalar(&open).await > 0,
-                    "the migrations alone leave tables open"
-                );
-                run_by_client(db, &script(db, TableChange::Protect { from })).expect("protects");
             }
         }
         assert_eq!(db.scalar(&open).await, 0, "from {from} by {by:?}");

@@ -9,10 +9,11 @@ use outbox_tests::{
     each, on_every_database,
     recorder::{TASKS as TASK_ROUTER, Task},
     relay,
+    tables::scripts,
     wait::{LONG, millis, within},
 };
 
-use super::upgrades::{run_by_client, scripts};
+use super::upgrades::run_by_client;
 use crate::{publish::plain_sql::run, support::all_delivered};
 
 on_every_database! {
@@ -111,7 +112,7 @@ async fn released_tables_open_whole(db: Db) {
 
 async fn released_tables_open_whole_after_the_printed_scripts(db: Db) {
     let db = load(&db, "340e23e").await;
-    for script in &scripts(&db, &db.outbox())[2..] {
+    for script in &scripts(&db, "outbox")[2..] {
         run_by_client(&db, &script.sql).expect("the script runs");
     }
     delivers_everything(db).await;

@@ -1,71 +1,89 @@
-//! The transition after an upgrade, in which the database decodes the rows of older publishers, and the way back.
+//! The decoding of the rows of formats 2 and 6, and tables that still have the triggers with which version 0.1 accepted such rows.
 
-use outbox::Outbox;
+use outbox::operator::{Migrated, TableChange};
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASKS, Task},
     relay,
+    tables::{assert_same_tables, scripts, texts},
+    wait::secs,
 };
 
-use super::upgrades::{go_down, run, run_by_client, scripts, versions};
+use super::{
+    format_6::is_decoded,
+    released::load,
+    shop,
+    upgrades::{run, run_by_client, script, upgrade, versions},
+};
 use crate::support::{drained, names};
 
 on_every_database! {
     all: [
-        encoded_inserts_are_decoded_until_the_transition_ends,
+        encoded_rows_are_decoded_by_the_upgrade_and_not_afterwards,
         values_that_no_release_wrote_are_not_decoded,
-        an_older_replace_frees_the_dedup_key_at_the_limit,
-        moving_all_times_is_not_a_reschedule,
-        expiry_columns_override_the_header,
-        a_row_inserted_as_delivered_has_no_lane_or_share,
-        a_new_database_has_no_transition,
-        the_transition_does_not_end_while_an_older_relay_runs,
+        an_upgrade_is_refused_while_an_older_relay_runs,
+    ],
+    unpooled: [
         #[ignore = "needs the program sqlite3; run scripts/test"]
-        the_way_back_names_data_that_format_6_cannot_hold,
-    ],
-    mariadb: [
-        the_creation_scripts_refuse_older_tables_in_use,
+        the_scripts_are_refused_while_an_older_relay_runs,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
         the_transition_does_not_end_before_migration_9,
-        only_an_upgrade_needs_the_trigger_privilege,
-        a_table_in_another_schema_is_upgraded_and_taken_back,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_in_a_transition_work_unchanged,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_in_a_transition_work_after_its_end,
+        #[ignore = "needs the program sqlite3; run scripts/test"]
+        released_tables_are_decoded_as_the_last_release_decoded_them,
     ],
+    mariadb: [only_an_upgrade_needs_the_trigger_privilege, a_table_in_another_schema_is_upgraded],
 }
+
+/// The tables of `d47032a`, as the `outbox migrate` of 0.1.5 has left them.
+const IN_TRANSITION: &str = "d47032a-in-transition";
+
+/// A topic, a version, and the members of the headers.
+type Row = (&'static str, i32, &'static str);
 
 async fn format_6(db: &Db) -> Db {
     let old = db.empty().await;
-    run(&old, &scripts(&old, &old.outbox())[..6]).await;
+    run(&old, &scripts(&old, "outbox")[..6]).await;
     old
 }
 
-async fn in_transition(db: &Db) -> Db {
-    let db = format_6(db).await;
-    each!(db, pool => db.outbox().migrate(pool).await).expect("upgrades");
-    db
-}
-
-async fn has_transition(db: &Db) -> bool {
+pub(super) async fn has_transition(db: &Db) -> bool {
     let rows = "SELECT count(*) FROM outbox_settings WHERE name = 'transition'";
     db.scalar(rows).await == 1
 }
 
-/// Inserts a row, and checks that it is stored as the condition says.
-async fn is_stored(db: &Db, (topic, version, headers): (&str, i32, &str), condition: &str) {
+async fn insert(db: &Db, key: usize, (topic, version, headers): Row) {
     let headers = match headers {
         "" => "NULL".to_owned(),
         headers => format!("'{{{headers}}}'"),
     };
     db.execute(&format!(
-        "INSERT INTO outbox (topic, version, payload, headers) VALUES ('{topic}', {version}, '{{}}', {headers})"
+        r#"INSERT INTO outbox ("key", topic, version, payload, headers) VALUES ('{key}', '{topic}', {version}, '{{}}', {headers})"#
     ))
     .await;
-    assert_eq!(db.count(condition).await, 1, "{topic} {version} {headers}");
-    db.execute("DELETE FROM outbox").await;
 }
 
-async fn encoded_inserts_are_decoded_until_the_transition_ends(db: Db) {
-    let db = in_transition(&db).await;
-    assert!(has_transition(&db).await);
-    for (row, condition) in [
+/// Stores the rows in format 6, upgrades the tables, and checks that each row meets its condition.
+async fn upgraded_with(db: &Db, rows: &[(Row, &str)]) -> Db {
+    let db = format_6(db).await;
+    for (key, (row, _)) in rows.iter().enumerate() {
+        insert(&db, key, *row).await;
+    }
+    upgrade(&db).await;
+    for (key, (row, condition)) in rows.iter().enumerate() {
+        let found = db
+            .count(&format!(r#""key" = '{key}' AND {condition}"#))
+            .await;
+        assert_eq!(found, 1, "{row:?}");
+    }
+    db
+}
+
+async fn encoded_rows_are_decoded_by_the_upgrade_and_not_afterwards(db: Db) {
+    let rows = [
         (("a/07", 1, ""), "topic = 'a' AND lane = 8"),
         (
             ("a@b/15kffffffffffffffff", 1, ""),
@@ -91,168 +109,176 @@ async fn encoded_inserts_are_decoded_until_the_transition_ends(db: Db) {
             ("a", 1, r#""outbox-replaces":"3","shop":"a""#),
             "late_replacements = 3 AND headers IS NOT NULL",
         ),
-    ] {
-        is_stored(&db, row, condition).await;
-    }
-
-    db.publish(&Task::named("before the end")).await;
-    each!(db, pool => db.outbox().end_transition(pool).await).expect("ends");
-    assert!(!has_transition(&db).await);
-    db.publish(&Task::named("after the end")).await;
-    let recorder = Recorder::succeeding();
-    drained(&relay!(db, TASKS, recorder)).await;
-    assert_eq!(names(&recorder), ["after the end", "before the end"]);
-    is_stored(&db, ("a/07", 1, ""), "topic = 'a/07' AND lane = 0").await;
-    is_stored(&db, ("a", 2_141_050_002, ""), "version = 2141050002").await;
-    db.remove().await;
-}
-
-async fn the_transition_does_not_end_while_an_older_relay_runs(db: Db) {
-    let db = in_transition(&db).await;
-    let relay = db.uuid(uuid::Uuid::new_v4());
-    db.execute(&format!(
-        "INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"
-    ))
-    .await;
-    let end = async || each!(db, pool => db.outbox().end_transition(pool).await);
-    let refused = end().await.expect_err("a relay runs");
-    assert!(
-        refused.to_string().contains("older table format"),
-        "{refused}"
-    );
-    assert!(has_transition(&db).await);
-    let long_ago = db.ago(outbox_tests::wait::secs(60));
-    db.execute(&format!("UPDATE outbox_relays SET seen_at = {long_ago}"))
+        (
+            ("a", 2_141_050_002, r#""outbox-replaces":"1""#),
+            "late_replacements = 1 AND sealed AND share = 5",
+        ),
+    ];
+    let old = upgraded_with(&db, &rows).await;
+    assert!(!has_transition(&old).await);
+    assert_same_tables(&old, &db).await;
+    insert(&old, 0, ("a/07", 1, "")).await;
+    old.execute("UPDATE outbox SET topic = topic, headers = headers")
         .await;
-    assert!(end().await.expect("ends"));
-    db.remove().await;
+    assert_eq!(old.count("topic = 'a/07' AND lane = 0").await, 1);
+    old.remove().await;
 }
 
 async fn values_that_no_release_wrote_are_not_decoded(db: Db) {
-    let db = in_transition(&db).await;
-    for topic in ["py.OrderPlaced", "py.Order@b", "a/16", "a/07k12", "a@b@c"] {
-        let unchanged = format!("topic = '{topic}' AND subscriber = '' AND lane = 0");
-        is_stored(&db, (topic, 1, ""), &unchanged).await;
-    }
-    is_stored(&db, ("a", 20_261_225, ""), "version = 20261225").await;
-    for headers in [
-        r#""outbox-expires":"10m""#,
-        r#""outbox-message-id":"01a2b12f-1117-712b-971b-cca699527abf""#,
-    ] {
-        let unchanged = "headers IS NOT NULL AND on_expiry IS NULL AND message_id IS NULL";
-        is_stored(&db, ("a", 1, headers), unchanged).await;
-    }
-    db.remove().await;
+    let keeps_headers = "headers IS NOT NULL AND on_expiry IS NULL AND message_id IS NULL";
+    let topics = ["py.OrderPlaced", "py.Order@b", "a/16", "a/07k12", "a@b@c"];
+    let conditions =
+        topics.map(|topic| format!("topic = '{topic}' AND subscriber = '' AND lane = 0"));
+    let mut rows = vec![
+        (("a", 20_261_225, ""), "version = 20261225"),
+        (("a", 1, r#""outbox-expires":"10m""#), keeps_headers),
+        (
+            (
+                "a",
+                1,
+                r#""outbox-message-id":"01a2b12f-1117-712b-971b-cca699527abf""#,
+            ),
+            keeps_headers,
+        ),
+    ];
+    rows.extend(
+        topics
+            .iter()
+            .zip(&conditions)
+            .map(|(topic, unchanged)| ((*topic, 1, ""), &**unchanged)),
+    );
+    upgraded_with(&db, &rows).await.remove().await;
 }
 
-async fn an_older_replace_frees_the_dedup_key_at_the_limit(db: Db) {
-    let db = in_transition(&db).await;
-    db.execute(
-        "INSERT INTO outbox (topic, payload, dedup_key, late_replacements) VALUES ('a', '{}', 'k', 99)",
-    )
-    .await;
-    for condition in [
-        "late_replacements = 100 AND dedup_key IS NOT NULL",
-        "late_replacements = 101 AND dedup_key IS NULL",
-    ] {
-        db.execute(r#"UPDATE outbox SET headers = '{"outbox-replaces":"1"}'"#)
-            .await;
-        assert_eq!(db.count(condition).await, 1, "{condition}");
-    }
-    db.remove().await;
-}
-
-/// The test kit's `advance` does this.
-async fn moving_all_times_is_not_a_reschedule(db: Db) {
-    let db = in_transition(&db).await;
-    db.execute("INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}')")
-        .await;
-    let earlier = db.ago(outbox_tests::wait::secs(60));
+async fn start_older_relay(db: &Db) {
+    let (relay, seen_at) = (db.uuid(uuid::Uuid::new_v4()), db.ahead(secs(600)));
     db.execute(&format!(
-        "UPDATE outbox SET available_at = {earlier}, created_at = {earlier}"
+        "INSERT INTO outbox_relays (id, routes, seen_at) VALUES ({relay}, '[]', {seen_at})"
     ))
     .await;
-    let now = db.ago(outbox_tests::wait::secs(1));
-    let moved = format!("lane = 8 AND available_at < {now}");
-    assert_eq!(db.count(&moved).await, 1);
-    db.remove().await;
 }
 
-async fn expiry_columns_override_the_header(db: Db) {
-    let db = in_transition(&db).await;
-    db.execute(
-        r#"INSERT INTO outbox (topic, payload, headers, expires_after_ms, on_expiry)
-           VALUES ('a', '{}', '{"outbox-expires":"600"}', 7, 'delete')"#,
-    )
+async fn stop_older_relay(db: &Db) {
+    db.execute(&format!(
+        "UPDATE outbox_relays SET seen_at = {}",
+        db.ago(secs(60))
+    ))
     .await;
-    let stored = "expires_after_ms = 7 AND on_expiry = 'delete' AND headers IS NULL";
-    assert_eq!(db.count(stored).await, 1);
-    db.remove().await;
 }
 
-async fn a_row_inserted_as_delivered_has_no_lane_or_share(db: Db) {
-    let db = in_transition(&db).await;
-    db.execute(
-        "INSERT INTO outbox (topic, version, payload, state) \
-         VALUES ('a/07', 1, '{}', 'delivered'), ('a', 2140050001, '{}', 'delivered')",
-    )
-    .await;
-    let stored = "topic = 'a' AND version = 1 AND lane = 0 AND share = 0";
-    assert_eq!(db.count(stored).await, 2);
-    db.remove().await;
+async fn an_upgrade_is_refused_while_an_older_relay_runs(db: Db) {
+    for format in [2, 6, 8] {
+        let db = db.empty().await;
+        run(&db, &scripts(&db, "outbox")[..format]).await;
+        start_older_relay(&db).await;
+        let error = each!(db, pool => db.outbox().migrate(pool).await).expect_err("a relay runs");
+        assert!(error.is_schema_mismatch(), "{error}");
+        assert!(error.to_string().contains("stop all programs"), "{error}");
+        assert_eq!(versions(&db).await.len(), format);
+        stop_older_relay(&db).await;
+        upgrade(&db).await;
+        assert!(!has_transition(&db).await);
+        db.remove().await;
+    }
 }
 
-async fn the_creation_scripts_refuse_older_tables_in_use(db: Db) {
-    let db = format_6(&db).await;
-    let creation = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
-    let creation: String = creation.iter().map(|script| script.sql.as_str()).collect();
-    let relay = db.uuid(uuid::Uuid::new_v4());
-    for sql in [
-        "INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}')".to_owned(),
-        format!(
-            "DELETE FROM outbox; INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"
-        ),
+async fn the_scripts_are_refused_while_an_older_relay_runs(db: Db) {
+    let db = db.empty().await;
+    run(&db, &scripts(&db, "outbox")[..7]).await;
+    for change in [
+        TableChange::Upgrade { to: 8 },
+        TableChange::Upgrade { to: 9 },
+        TableChange::EndTransition,
     ] {
-        db.execute(&sql).await;
-        let refusal = run_by_client(&db, &creation).expect_err("the tables are in use");
-        assert!(refusal.contains("are for a new database but"), "{refusal}");
-        assert_eq!(versions(&db).await, [1, 2, 3, 4, 5, 6]);
+        let (sql, before) = (script(&db, change), versions(&db).await);
+        start_older_relay(&db).await;
+        let refusal = run_by_client(&db, &sql).expect_err("a relay runs");
+        assert!(refusal.contains("stop all older programs"), "{refusal}");
+        assert_eq!(versions(&db).await, before);
+        stop_older_relay(&db).await;
+        run_by_client(&db, &sql).expect("the script runs");
     }
     db.remove().await;
 }
 
 async fn the_transition_does_not_end_before_migration_9(db: Db) {
     let db = db.empty().await;
-    run(&db, &scripts(&db, &db.outbox())[..8]).await;
-    let end = each!(db, pool => db.outbox().transition_end_script(pool)).expect("a script");
+    run(&db, &scripts(&db, "outbox")[..8]).await;
+    let end = script(&db, TableChange::EndTransition);
     let refusal = run_by_client(&db, &end).expect_err("the rows are not decoded");
     assert!(refusal.contains("before migration 9"), "{refusal}");
     assert!(has_transition(&db).await);
     db.remove().await;
 }
 
-async fn a_new_database_has_no_transition(db: Db) {
-    assert!(!has_transition(&db).await);
-    is_stored(&db, ("a/07", 1, ""), "topic = 'a/07' AND lane = 0").await;
+async fn released_tables_in_a_transition_work_unchanged(db: Db) {
+    let db = load(&db, IN_TRANSITION).await;
+    let migrated = each!(db, pool => db.outbox().migrate(pool).await);
+    assert_eq!(migrated.expect("opens"), Migrated::UpToDate);
+    assert!(has_transition(&db).await);
+    is_decoded(&db).await;
+    shop::delivers_everything(&db).await;
+
+    // A publisher of format 6 still works, and so does a cancel beside the triggers.
+    insert(&db, 0, ("a/07", 1, "")).await;
+    assert_eq!(db.count("topic = 'a' AND lane = 8").await, 1);
+    let (outbox, recorder) = (shop::production(&db), Recorder::succeeding());
+    db.publish(&Task::named("kept")).await;
+    let cancelled = db.publish(&Task::named("cancelled")).await.id;
+    let mut tx = db.begin().await;
+    let _ = outbox.cancel(cancelled, &mut tx).await.expect("cancels");
+    tx.commit().await;
+    drained(&relay!(db, TASKS, recorder; outbox(&outbox))).await;
+    assert_eq!(names(&recorder), ["kept"]);
+    db.remove().await;
 }
 
-async fn the_way_back_names_data_that_format_6_cannot_hold(db: Db) {
-    let db = db.empty().await;
-    each!(db, pool => db.outbox().migrate(pool).await).expect("migrates");
-    let all = versions(&db).await;
-    db.execute(
-        "INSERT INTO outbox (topic, version, share, payload) VALUES ('lab.large', 10000, 1, '{}')",
-    )
-    .await;
-    let refusal = go_down(&db).expect_err("a tag has no room");
-    assert!(refusal.contains("lab.large"), "{refusal}");
-    assert_eq!(versions(&db).await, all);
-    assert_eq!(db.count("version = 10000 AND share = 1").await, 1);
+async fn released_tables_in_a_transition_work_after_its_end(db: Db) {
+    let old = load(&db, IN_TRANSITION).await;
+    // The second run stands for a user who is unsure whether the script has run.
+    for _ in 0..2 {
+        run_by_client(&old, &script(&db, TableChange::EndTransition)).expect("ends");
+    }
+    assert!(!has_transition(&old).await);
+    insert(&old, 0, ("a/07", 1, "")).await;
+    assert_eq!(
+        old.execute("DELETE FROM outbox WHERE topic = 'a/07'").await,
+        1
+    );
+    is_decoded(&old).await;
+    shop::delivers_everything(&old).await;
+    old.remove().await;
+}
 
-    db.execute("UPDATE outbox SET version = 9999").await;
-    go_down(&db).expect("goes back");
-    assert_eq!(db.count("version = 2140019999").await, 1);
-    db.remove().await;
+async fn released_tables_are_decoded_as_the_last_release_decoded_them(db: Db) {
+    // Apart from `seq` and the fencing token, which each upgrade draws anew.
+    const COLUMNS: &str = r#"id topic subscriber lane blocked_key version sealed share message_id "key" dedup_key payload headers state
+        attempts unsettled available_at leased_until retry_at expires_from expires_after_ms on_expiry late_replacements"#;
+    let columns = Vec::from_iter(COLUMNS.split_whitespace()).join(", ");
+    let row = match db {
+        Db::Postgres(_) => format!("CAST(({columns}) AS text)"),
+        Db::Mysql(_) => format!(
+            "HEX(CONCAT_WS('|', {}))",
+            each_column(COLUMNS, |it| format!("IFNULL(CAST({it} AS BINARY), '-')"))
+                .replace('"', "`")
+        ),
+        Db::Sqlite(_) => format!(
+            "json_array({})",
+            each_column(COLUMNS, |it| format!("quote({it})"))
+        ),
+    };
+    let rows = format!("SELECT {row} FROM outbox");
+    let (upgraded, expected) = (load(&db, "d47032a").await, load(&db, IN_TRANSITION).await);
+    upgrade(&upgraded).await;
+    let found = texts(&upgraded, &rows, 0).await;
+    assert_eq!(found.len(), 49);
+    assert_eq!(found, texts(&expected, &rows, 0).await);
+    upgraded.remove().await;
+    expected.remove().await;
+}
+
+fn each_column(columns: &str, wrap: impl Fn(&str) -> String) -> String {
+    Vec::from_iter(columns.split_whitespace().map(wrap)).join(", ")
 }
 
 async fn only_an_upgrade_needs_the_trigger_privilege(db: Db) {
@@ -289,27 +315,17 @@ async fn only_an_upgrade_needs_the_trigger_privilege(db: Db) {
 }
 
 /// The scripts look up the table's name in the catalog, where it is not in backticks.
-async fn a_table_in_another_schema_is_upgraded_and_taken_back(db: Db) {
+async fn a_table_in_another_schema_is_upgraded(db: Db) {
     let schema = format!("My-{}", uuid::Uuid::new_v4().simple());
-    let outbox = Outbox::builder().table(format!("{schema}.order"));
-    let outbox = outbox.build().expect("a name");
-    let table = format!("`{schema}`.`order`");
-    run(&db, &scripts(&db, &outbox)[..6]).await;
+    let (name, table) = (format!("{schema}.order"), format!("`{schema}`.`order`"));
+    run(&db, &scripts(&db, &name)[..6]).await;
     db.execute(&format!(
         "INSERT INTO {table} (topic, payload) VALUES ('a/07', '{{}}')"
     ))
     .await;
-    let count = async |condition: &str| {
-        let rows = format!("SELECT count(*) FROM {table} WHERE {condition}");
-        db.scalar(&rows).await
-    };
+    let outbox = db.outbox_builder().table(name).build().expect("a name");
     each!(db, pool => outbox.migrate(pool).await).expect("upgrades");
-    assert_eq!(count("topic = 'a' AND lane = 8").await, 1);
-    let down = each!(db, pool => outbox.down_script(pool)).expect("a script");
-    // The second run stands for one after an interruption.
-    for _ in 0..2 {
-        db.execute(&down).await;
-        assert_eq!(count("topic = 'a/07'").await, 1);
-    }
+    let decoded = format!("SELECT count(*) FROM {table} WHERE topic = 'a' AND lane = 8");
+    assert_eq!(db.scalar(&decoded).await, 1);
     db.execute(&format!("DROP DATABASE `{schema}`")).await;
 }

@@ -1,23 +1,16 @@
-//! Upgrading from one table format to the next, by the library or by hand, while the outbox is in use.
+//! Upgrading from one table format to the next, by the library or by hand.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
-    time::Instant,
-};
+use std::time::Instant;
 
-use outbox::{
-    Outbox,
-    operator::{MigrationScript, TableChange},
-};
+use outbox::operator::{Migrated, TableChange};
 use outbox_tests::{
     Db, Recorder,
     db::BEFORE_MYSQL_SCRIPTS,
     each, eventually, on_every_database,
     recorder::{TASKS, Task},
-    relay, try_relay,
+    relay,
+    tables::{Script, scripts},
+    try_relay,
     wait::{LONG, millis, secs, within},
 };
 
@@ -30,7 +23,6 @@ on_every_database! {
     all: [
         the_scripts_can_be_run_by_hand,
         an_older_table_is_refused_and_then_upgraded,
-        messages_are_published_while_a_migration_runs,
         a_hand_written_outbox_can_be_migrated,
     ],
     postgres: [
@@ -40,16 +32,12 @@ on_every_database! {
     direct: [the_scripts_make_a_schema_of_any_name]
 }
 
-pub(super) fn scripts(db: &Db, outbox: &Outbox) -> Vec<MigrationScript> {
-    each!(db, pool => outbox.migration_scripts(pool)).expect("there are some")
-}
-
 pub(super) fn script(db: &Db, change: TableChange<'_>) -> String {
     each!(db, pool => db.outbox().script(pool, change)).expect("a script")
 }
 
 /// Runs scripts as a person would, each in one transaction.
-pub(super) async fn run(db: &Db, scripts: &[MigrationScript]) {
+pub(super) async fn run(db: &Db, scripts: &[Script]) {
     for script in scripts {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
@@ -66,16 +54,10 @@ pub(super) async fn upgrade(db: &Db) {
     each!(db, pool => db.outbox().migrate(pool).await).expect("upgrades");
 }
 
-/// Takes the tables back to format 6.
-pub(super) fn go_down(db: &Db) -> Result<(), String> {
-    let script = each!(db, pool => db.outbox().down_script(pool)).expect("a script");
-    run_by_client(db, &script)
-}
-
 /// A database whose tables have the first table format.
 async fn first_version(db: &Db) -> Db {
     let old = db.empty().await;
-    run(&old, &scripts(&old, &old.outbox())[..1]).await;
+    run(&old, &scripts(&old, "outbox")[..1]).await;
     old
 }
 
@@ -89,7 +71,7 @@ pub(super) async fn versions(db: &Db) -> Vec<i64> {
 
 async fn the_scripts_can_be_run_by_hand(db: Db) {
     let by_hand = db.empty().await;
-    let all = scripts(&by_hand, &by_hand.outbox());
+    let all = scripts(&by_hand, "outbox");
     let numbers: Vec<_> = all.iter().map(|script| i64::from(script.version)).collect();
     assert_eq!(
         numbers,
@@ -114,7 +96,7 @@ async fn the_scripts_make_a_schema_of_any_name(db: Db) {
         .table("My-App.order")
         .build()
         .expect("a name");
-    run(&db, &scripts(&db, &outbox)).await;
+    run(&db, &scripts(&db, "My-App.order")).await;
     each!(db, pool => outbox.check(pool).await).expect("nothing is missing");
     let named =
         "SELECT count(*) FROM pg_tables WHERE schemaname = 'My-App' AND tablename LIKE 'order%'";
@@ -127,7 +109,10 @@ async fn an_older_table_is_refused_and_then_upgraded(db: Db) {
     let id = insert(&old, "before the upgrade", &[]).await;
     let dead = insert(&old, "dead", &[("state", "'dead'")]).await;
     let error = each!(old, pool => old.outbox().check(pool).await).expect_err("too old");
-    assert!(error.is_schema_mismatch(), "{error}");
+    assert!(
+        error.is_schema_mismatch() && !error.is_not_installed(),
+        "{error}"
+    );
     let text = error.to_string();
     assert!(
         text.contains("have format 1") && text.contains("needs format 13"),
@@ -137,7 +122,8 @@ async fn an_older_table_is_refused_and_then_upgraded(db: Db) {
     let error = try_relay!(old, TASKS, Recorder::succeeding()).expect_err("nor does a relay start");
     assert!(error.is_schema_mismatch(), "{error}");
 
-    each!(old, pool => old.outbox().migrate(pool).await).expect("upgrades");
+    let migrated = each!(old, pool => old.outbox().migrate(pool).await);
+    assert_eq!(migrated.expect("upgrades"), Migrated::Upgraded { from: 1 });
     assert_eq!(versions(&old).await, versions(&db).await);
     let recorder = Recorder::succeeding();
     within(LONG, relay!(old, TASKS, recorder).drain())
@@ -146,49 +132,6 @@ async fn an_older_table_is_refused_and_then_upgraded(db: Db) {
     assert_eq!(recorder.starts(id), 1);
     let letters = each!(old, pool => old.outbox().dead_letters(pool).list().await);
     assert_eq!(letters.expect("lists")[0].id, dead);
-    old.remove().await;
-}
-
-async fn messages_are_published_while_a_migration_runs(db: Db) {
-    let old = first_version(&db).await;
-    let rows = 20_000;
-    old.execute(&format!(
-        "INSERT INTO outbox (topic, payload, state) SELECT 'kept', '{{}}', 'dead' FROM {}",
-        old.numbers(rows)
-    ))
-    .await;
-    let (stop, published) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicUsize::new(0)),
-    );
-    let publishers: Vec<_> = (0..4)
-        .map(|_| {
-            let (old, stop) = (old.clone(), Arc::clone(&stop));
-            let published = Arc::clone(&published);
-            tokio::spawn(async move {
-                // The current library cannot publish before the migration, but plain SQL can.
-                while !stop.load(Ordering::Relaxed) {
-                    insert(&old, "meanwhile", &[]).await;
-                    published.fetch_add(1, Ordering::Relaxed);
-                    tokio::time::sleep(millis(2)).await;
-                }
-            })
-        })
-        .collect();
-    let some = || async { published.load(Ordering::Relaxed) };
-    eventually(LONG, some, |n| *n > 50).await;
-    each!(old, pool => old.outbox().migrate(pool).await).expect("upgrades");
-    let then = published.load(Ordering::Relaxed);
-    eventually(LONG, some, |n| *n > then + 50).await;
-    stop.store(true, Ordering::Relaxed);
-    for publisher in publishers {
-        publisher.await.expect("none of them met an error");
-    }
-    let stored = old.count("topic = 'lab.task'").await;
-    assert_eq!(
-        stored.unsigned_abs(),
-        published.load(Ordering::Relaxed) as u64
-    );
     old.remove().await;
 }
 
@@ -238,7 +181,7 @@ async fn a_migration_that_is_killed_can_be_run_again(db: Db) {
     });
     // Kill the migration midway, while it waits for a lock on the table that it is about to change.
     let killed = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
-                  WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%INDEX%'";
+                  WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%outbox%'";
     eventually(LONG, || old.scalar(killed), |killed| *killed > 0).await;
     let error = within(LONG, migrator)
         .await

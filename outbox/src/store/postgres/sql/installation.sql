@@ -11,3 +11,7 @@ SELECT c.relname::text FROM pg_index AS i JOIN pg_class AS c ON c.oid = i.indexr
 WHERE i.indrelid = to_regclass('"public"."outbox"') AND i.indisvalid
 UNION ALL
 SELECT proname::text FROM pg_proc WHERE oid = to_regprocedure('"public"."outbox_queue_hash"(text, text)');
+
+-- name: running_relays
+-- Works on every table format that has the register.
+SELECT count(*) FROM "public"."outbox_relays" WHERE seen_at > statement_timestamp() - $1 * interval '1 microsecond';

@@ -5,3 +5,7 @@ SELECT 'main', name, true FROM main.sqlite_schema WHERE type = 'table' AND instr
 -- name: parts
 -- The indexes of the message table, whose name is the second parameter.
 SELECT name FROM main.sqlite_schema WHERE type = 'index' AND tbl_name = ?2;
+
+-- name: running_relays
+-- Works on every table format that has the register.
+SELECT count(*) FROM "main"."outbox_relays" WHERE seen_at > {{now}} - ?1;
