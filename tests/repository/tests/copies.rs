@@ -18,6 +18,7 @@ const COPIES: [(&str, &[&str]); 4] = [
             "outbox-cli/LICENSE-APACHE",
             "outbox-generate/LICENSE-APACHE",
             "outbox-macros/LICENSE-APACHE",
+            "outbox-text/LICENSE-APACHE",
         ],
     ),
     (
@@ -28,6 +29,7 @@ const COPIES: [(&str, &[&str]); 4] = [
             "outbox-cli/LICENSE-MIT",
             "outbox-generate/LICENSE-MIT",
             "outbox-macros/LICENSE-MIT",
+            "outbox-text/LICENSE-MIT",
         ],
     ),
 ];
