@@ -2,7 +2,6 @@
 //! `outbox::router!`, `outbox::Event` and `outbox::FromRef`.
 
 mod args;
-mod duration;
 mod errors;
 mod event;
 mod event_enum;
@@ -17,7 +16,6 @@ mod publish;
 mod router;
 #[cfg(feature = "schedule")]
 mod schedule;
-mod size;
 mod span;
 mod suggest;
 #[cfg(test)]
@@ -25,6 +23,7 @@ mod tests;
 mod tools;
 mod topic;
 mod topic_arg;
+mod units;
 mod unread;
 
 use proc_macro::TokenStream;

@@ -8,10 +8,9 @@ use syn::{Expr, LitStr};
 
 use crate::{
     args::{Arg, Args},
-    duration,
     errors::Errors,
     krate::Krate,
-    size, span, topic,
+    span, topic, units,
 };
 
 /// The arguments that a forward accepts.
@@ -220,33 +219,25 @@ fn timeout(arg: &Arg) -> syn::Result<Option<Duration>> {
     {
         return Ok(None);
     }
-    let text = arg.text(FORM)?;
-    duration::parse(&text.value())
-        .map(Some)
-        .map_err(|error| syn::Error::new_spanned(text, error))
+    units::duration(arg.text(FORM)?).map(Some)
 }
 
 fn backoff(arg: &Arg) -> syn::Result<(Duration, Duration)> {
-    let text = arg.text("backoff = \"1s..5m\"")?;
-    duration::parse_range(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::backoff(arg.text("backoff = \"1s..5m\"")?)
 }
 
 fn batch_bytes(arg: &Arg) -> syn::Result<usize> {
-    let text = arg.text("batch_bytes = \"256KB\"")?;
-    size::parse(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::size(arg.text("batch_bytes = \"256KB\"")?)
 }
 
 fn linger(arg: &Arg) -> syn::Result<Duration> {
-    let text = arg.text("linger = \"50ms\"")?;
-    duration::parse(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::duration(arg.text("linger = \"50ms\"")?)
 }
 
 fn max_unavailable(arg: &Arg) -> syn::Result<Duration> {
-    let text = arg.text("max_unavailable = \"2h\"")?;
-    duration::parse(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::duration(arg.text("max_unavailable = \"2h\"")?)
 }
 
 fn rate(arg: &Arg) -> syn::Result<(u32, Duration)> {
-    let text = arg.text("rate = \"100/s\"")?;
-    duration::parse_rate(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::rate(arg.text("rate = \"100/s\"")?)
 }

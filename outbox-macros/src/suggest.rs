@@ -1,5 +1,7 @@
 //! Suggestions for misspelled names: the closest valid name, and the list of all valid names.
 
+use strsim::levenshtein;
+
 /// Returns the end of an error about an unknown name: a suggestion if a valid name is close, followed by all valid names.
 pub(crate) fn repair(given: &str, valid: &[&str]) -> String {
     let list = list(valid);
@@ -21,28 +23,12 @@ fn list(valid: &[&str]) -> String {
 }
 
 fn nearest<'a>(given: &str, valid: &[&'a str]) -> Option<&'a str> {
-    let near = |name: &&&str| distance(given, name) <= name.len().max(given.len()) / 3;
+    let near = |name: &&&str| levenshtein(given, name) <= name.len().max(given.len()) / 3;
     valid
         .iter()
         .filter(near)
-        .min_by_key(|name| distance(given, name))
+        .min_by_key(|name| levenshtein(given, name))
         .copied()
-}
-
-/// The Levenshtein distance, over bytes.
-fn distance(a: &str, b: &str) -> usize {
-    let b = b.as_bytes();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, &y) in b.iter().enumerate() {
-            let replace = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

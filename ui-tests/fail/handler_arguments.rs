@@ -42,8 +42,8 @@ mod limits {
     #[outbox::handler(rate = "100")]
     async fn without_a_unit(_: super::OrderPlaced) {}
 
-    #[outbox::handler(rate = "100/ms")]
-    async fn of_another_unit(_: super::OrderPlaced) {}
+    #[outbox::handler(rate = "100/M", timeout = "30M")]
+    async fn of_an_ambiguous_unit(_: super::OrderPlaced) {}
 
     #[outbox::handler(rate = "many/s")]
     async fn of_no_number(_: super::OrderPlaced) {}

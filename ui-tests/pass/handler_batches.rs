@@ -33,7 +33,7 @@ async fn any_how(_: outbox::handle::Batch<B>, State(_): State<u8>, _: State<Stri
     Ok(())
 }
 
-#[outbox::handler(batch = 100)]
+#[outbox::handler(batch = 100, timeout = "2 min", rate = "5/10s", batch_bytes = "256 KiB")]
 async fn each(mut messages: Vec<C>, State(_): State<App>) -> Vec<Result<(), HandlerError>> {
     messages.drain(..).map(|C| Ok(())).collect()
 }

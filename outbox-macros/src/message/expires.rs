@@ -7,10 +7,10 @@ use quote::quote_spanned;
 
 use crate::{
     args::{Arg, Args},
-    duration,
     errors::Errors,
     krate::Krate,
     span::over,
+    units,
 };
 
 pub(super) struct Expires {
@@ -58,8 +58,7 @@ impl Expires {
 }
 
 fn after(arg: &Arg) -> syn::Result<Duration> {
-    let text = arg.text("expires = \"10m\"")?;
-    duration::parse(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
+    units::duration(arg.text("expires = \"10m\"")?)
 }
 
 /// Checks the value of `then`. Only `"delete"` is valid.

@@ -1,5 +1,6 @@
 //! The arguments `schema` and `role`, and the generated code that builds and tests the schema.
 
+use heck::ToSnakeCase as _;
 use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Expr, ExprLit, ExprPath, Lit, LitStr};
@@ -253,7 +254,11 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
             )
         }
     };
-    let name = format_ident!("outbox_{name}_of_{}", snake(ident), span = span);
+    let name = format_ident!(
+        "outbox_{name}_of_{}",
+        unraw(ident).to_snake_case(),
+        span = span
+    );
     let allow = super::expand::allow(message);
     Some(quote_spanned! {span=>
         #allow
@@ -267,7 +272,11 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
 /// Shows in the compiler's output, and in that of `cargo test`, that a message's schema test is missing. Other builds need no test.
 fn ignored_test(ident: &Ident, missing: &str) -> TokenStream {
     let span = over(ident);
-    let name = format_ident!("outbox_schema_of_{}", snake(ident), span = span);
+    let name = format_ident!(
+        "outbox_schema_of_{}",
+        unraw(ident).to_snake_case(),
+        span = span
+    );
     let warning = lint::warn_about_setup(ident, missing);
     quote_spanned! {span=>
         #[cfg(test)]
@@ -279,16 +288,4 @@ fn ignored_test(ident: &Ident, missing: &str) -> TokenStream {
             ::std::eprintln!("warning: {}", #missing);
         }
     }
-}
-
-/// Converts `OrderPlaced` to `order_placed`.
-fn snake(ident: &Ident) -> String {
-    let mut snake = String::new();
-    for c in unraw(ident).chars() {
-        if c.is_uppercase() && !snake.is_empty() && !snake.ends_with('_') {
-            snake.push('_');
-        }
-        snake.extend(c.to_lowercase());
-    }
-    snake
 }
