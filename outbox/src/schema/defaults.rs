@@ -7,7 +7,7 @@ use serde_json::Value;
 /// A random default with few possible values can be equal several times in a row.
 const EVALUATIONS: usize = 24;
 
-const DAY: i64 = 86_400;
+const DAY: u64 = 86_400;
 
 /// Generates a schema that has only the defaults that stay the same.
 pub(super) fn only_constant(generate: impl Fn() -> Option<Value>) -> Option<Value> {
@@ -57,44 +57,25 @@ fn is_now(value: &Value) -> bool {
         .unwrap_or_default()
         .as_secs()
         .cast_signed();
-    let is_near = |seconds: i64| seconds.abs_diff(now) < 2 * DAY.unsigned_abs();
+    let is_near = |seconds: i64| seconds.abs_diff(now) < 2 * DAY;
     match value {
         Value::Number(number) => number.as_i64().is_some_and(|number| {
             [1, 1_000, 1_000_000]
                 .iter()
                 .any(|unit| is_near(number / unit))
         }),
-        Value::String(text) => days_since_1970(text).is_some_and(|days| is_near(days * DAY)),
+        Value::String(text) => midnight(text).is_some_and(is_near),
         _ => false,
     }
 }
 
-/// Reads the beginning of a text as `YYYY-MM-DD`.
-fn days_since_1970(text: &str) -> Option<i64> {
-    let mut parts = text
-        .get(..10)?
-        .split('-')
-        .map(|part| part.parse::<i64>().ok());
-    let year = parts.next()??;
-    let month = parts.next()??;
-    let day = parts.next()??;
-    // In a year that begins with March, the leap day comes last.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    Some(365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn dates_are_counted_from_1970() {
-        let dates = ["1970-01-01", "2024-02-29T12:30:00Z", "2024-03-01", "EUR"];
-        assert_eq!(
-            dates.map(super::days_since_1970),
-            [Some(0), Some(19_782), Some(19_783), None]
-        );
-    }
+/// Reads the beginning of a text as `YYYY-MM-DD`, and returns the Unix time at which that day begins.
+fn midnight(text: &str) -> Option<i64> {
+    let time = humantime::parse_rfc3339(&format!("{}T00:00:00Z", text.get(..10)?)).ok()?;
+    Some(
+        time.duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_secs()
+            .cast_signed(),
+    )
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, UTF_8};
 use serde_json::{Value, value::RawValue};
 
 use super::{field::members, record::Bytes};
@@ -24,13 +25,13 @@ pub(super) fn unpack(body: &Bytes, limit: usize) -> Result<Cow<'_, Bytes>, Strin
     {
         body = Cow::Owned(Bytes::new(json));
     }
-    let unmarked = match body.as_slice() {
-        [0xef, 0xbb, 0xbf, rest @ ..] => Some(Bytes::new(rest)),
-        [0xff, 0xfe, rest @ ..] => from_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => from_utf16(rest, u16::from_be_bytes),
-        _ => None,
-    };
-    Ok(unmarked.map_or(body, Cow::Owned))
+    // Invalid bytes stay as they are, for a `decode` function or for the dead letter.
+    if Encoding::for_bom(body.as_slice()).is_some()
+        && let (text, _, false) = UTF_8.decode(body.as_slice())
+    {
+        body = Cow::Owned(Bytes::new(text.into_owned()));
+    }
+    Ok(body)
 }
 
 #[cfg(feature = "gzip")]
@@ -59,14 +60,6 @@ fn decompress(bytes: &[u8], limit: usize) -> Result<Vec<u8>, String> {
 #[cfg(not(feature = "gzip"))]
 fn decompress(_: &[u8], _: usize) -> Result<Vec<u8>, String> {
     Err("its body is compressed; enable the feature `gzip` of `outbox`".to_owned())
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<Bytes> {
-    let (pairs @ [_, ..], []) = bytes.as_chunks() else {
-        return None;
-    };
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    text.ok().map(Bytes::new)
 }
 
 /// Unwraps a key or a value of Kafka Connect's `JsonConverter`. Returns `None` for a null.

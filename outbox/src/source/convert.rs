@@ -340,6 +340,7 @@ impl Converter {
                 })?,
             None => {
                 let json = body.text().ok_or("its body contains NUL or is not UTF-8; an encoding other than JSON needs a `decode` function")?;
+                // A payload that Kafka Connect has wrapped in a string can have its own byte-order mark.
                 (version, json.trim_start_matches('\u{feff}').to_owned())
             }
         };

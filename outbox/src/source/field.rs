@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use encoding_rs::UTF_8;
 use serde::{Deserialize, Deserializer, de::Visitor};
 use serde_json::{Value, value::RawValue};
 
@@ -20,8 +21,8 @@ pub fn text_at(body: &[u8], pointer: &str) -> Option<String> {
 }
 
 pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
-    let text = String::from_utf8_lossy(body);
-    let mut json = text.trim_start_matches('\u{feff}');
+    let (text, _, is_invalid) = UTF_8.decode(body);
+    let mut json = &*text;
     let mut steps = pointer.split('/');
     steps.next().filter(|start| start.is_empty())?;
     for step in steps {
@@ -34,7 +35,7 @@ pub(super) fn value_at(body: &[u8], pointer: &str) -> Option<Value> {
         .get();
     }
     // Replaced bytes could make two ids equal.
-    let is_intact = !json.contains('\u{fffd}') || text.as_bytes() == body;
+    let is_intact = !is_invalid || !json.contains('\u{fffd}');
     serde_json::from_str(json).ok().filter(|_| is_intact)
 }
 
