@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::document::excerpt;
 
-/// Parses a file. A caller that reads the file itself may leave the byte-order mark in the text.
+/// Parses a file. A relay stores its service file as `include_str!` has read it, which keeps a byte-order mark.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if let Some(conflict) = merge_conflict(text) {

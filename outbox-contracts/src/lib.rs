@@ -1,9 +1,9 @@
 //! Reads and compares the schema files and service files of the `outbox` crate.
 //!
 //! This crate is an implementation detail without a stable API. Use `outbox::schema` and the commands `outbox check` and
-//! `outbox catalogue` instead. It is separate because the library's feature `schema` affects every message of a build, so the
-//! command can't turn that feature on.
+//! `outbox catalogue` instead. It is separate so that the macros can use it too.
 
+pub mod asyncapi;
 pub mod build;
 pub mod catalogue;
 pub mod check;

@@ -197,7 +197,14 @@ async fn a_payload_is_read_in_utf_8_or_utf_16(db: Db) {
         ([b"\xef\xbb\xbf", TEXT.as_bytes()].concat(), None),
         (utf_16(b"\xff\xfe", u16::to_le_bytes), None),
         (utf_16(b"\xfe\xff", u16::to_be_bytes), None),
-        (utf_16(b"", u16::to_le_bytes), Some("UTF-16")),
+        (
+            b"\xff\xfe{\0\n\0}".to_vec(),
+            Some("line 2 is neither UTF-8 nor UTF-16"),
+        ),
+        (
+            b"\xff\xfe\"\0\0\xd8\"\0".to_vec(),
+            Some("line 1 is neither UTF-8 nor UTF-16"),
+        ),
         (
             b"{\"name\":\"Zo\xeb\"}".to_vec(),
             Some("neither UTF-8 nor UTF-16"),

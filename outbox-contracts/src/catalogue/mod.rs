@@ -6,6 +6,8 @@ mod page;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use outbox_text::needs_escape;
+
 use crate::{
     schema::Schema,
     service::{Reader, Service},
@@ -111,9 +113,7 @@ fn identifier(name: &str) -> String {
 fn escape(text: &str) -> String {
     let escaped = text.chars().map(|c| match c {
         '&' | '<' | '>' | '"' | '\'' => format!("&#{};", u32::from(c)),
-        // These would change the direction of the text that follows.
-        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => c.escape_unicode().to_string(),
-        _ if c.is_control() && !c.is_ascii_whitespace() => c.escape_unicode().to_string(),
+        _ if needs_escape(c) && !c.is_ascii_whitespace() => c.escape_unicode().to_string(),
         _ => c.to_string(),
     });
     escaped.collect()

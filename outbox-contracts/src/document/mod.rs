@@ -13,10 +13,11 @@ mod keywords;
 mod load;
 mod references;
 mod rewrite;
-mod uri;
+pub(crate) mod uri;
 
 use std::collections::BTreeSet;
 
+use outbox_text::needs_escape;
 use serde_json::Value;
 
 pub use self::{
@@ -60,7 +61,7 @@ pub fn resolve<'s>(reference: &str, root: &'s Value) -> Option<&'s Value> {
 #[must_use]
 pub fn excerpt(text: &str) -> String {
     const LONGEST: usize = 200;
-    let mut characters = text.chars().map(|c| if c.is_control() { ' ' } else { c });
+    let mut characters = text.chars().map(|c| if needs_escape(c) { ' ' } else { c });
     let start = String::from_iter(characters.by_ref().take(LONGEST));
     start + characters.next().map_or("", |_| "…")
 }

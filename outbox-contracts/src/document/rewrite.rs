@@ -281,7 +281,7 @@ impl<'f> Rewriter<'f, '_> {
             false => excerpt(last.trim_end_matches(".json").trim_end_matches(".schema"))
                 .replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
         };
-        let stem = uri::decoded(&escaped).replace("~1", "/").replace("~0", "~");
+        let stem = uri::member(&escaped);
         let own = &self.targets[0].node.schema["$defs"];
         let mut suffix = String::new();
         let name = loop {

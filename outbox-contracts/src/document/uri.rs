@@ -1,18 +1,21 @@
 //! The addresses in `$id` and `$ref`. An address is only ever compared, and never opened.
+//!
+//! Committed schema files have addresses that URI parsers refuse: a path with a space, an id such as `Page<Order>`, or a relative
+//! reference under an id such as `urn:shop:types/order`. So [`join`] resolves any text.
 
-/// Replaces percent escapes. A `%` that begins no escape stays.
-pub(super) fn decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape = part
-            .split_at_checked(2)
-            .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode_str;
+
+/// Replaces percent escapes. A text whose escapes are not UTF-8 stays as it is.
+pub(super) fn decoded(text: &str) -> Cow<'_, str> {
+    let decoded = percent_decode_str(text).decode_utf8();
+    decoded.unwrap_or(text.into())
+}
+
+/// The name of the member that a step of a reference's JSON pointer selects.
+pub(crate) fn member(step: &str) -> String {
+    decoded(step).replace("~1", "/").replace("~0", "~")
 }
 
 /// Splits a reference into its address and its fragment.

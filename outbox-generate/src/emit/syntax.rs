@@ -1,5 +1,6 @@
 //! Literals and comments, escaped so that their text can't become code.
 
+use outbox_text::needs_escape;
 use serde_json::Value;
 
 /// A language for which code is generated.
@@ -65,11 +66,7 @@ impl Language {
     /// A documentation comment with its line break, or nothing for an empty text.
     pub(super) fn comment(self, text: &str) -> String {
         // Line separators would end a comment, and bidirectional controls would disguise the code after it.
-        let is_unsafe = |c: char| {
-            c.is_control()
-                || c.is_whitespace()
-                || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
-        };
+        let is_unsafe = |c: char| needs_escape(c) || c.is_whitespace();
         let lines = text.trim().lines().map(|line| line.replace(is_unsafe, " "));
         // Type checkers and linters take orders from comments.
         let lines = Vec::from_iter(lines.map(|line| match self {

@@ -3,7 +3,6 @@
 mod asyncapi;
 mod markdown;
 
-use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
 use super::{Contract, describe};
@@ -70,13 +69,6 @@ impl Listed {
 
     fn schema(&self) -> Option<Contract> {
         describe::short(&self.message)
-    }
-
-    /// The message's JSON Schema in draft 7, on which AsyncAPI's schemas are based.
-    fn draft_7(&self) -> Option<Value> {
-        let settings = SchemaSettings::draft07().for_serialize();
-        let schema = (self.message.json_schema)(settings.into_generator())?;
-        Some(schema.to_value())
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{File, shop};
 
-const MARKUP: &str = "</title></svg><img src=x> \"quoted\" {a/b}";
+const MARKUP: &str = "</title></svg><img src=x> \"quoted\" {a/b}\u{200f}";
 
 /// The shop, with markup in every kind of name and description.
 fn services() -> Vec<File> {
@@ -39,6 +39,7 @@ fn the_page_shows_who_reads_each_field_and_keeps_names_as_text() {
     assert!(
         !page.contains("<img")
             && !page.contains("\"quoted")
+            && !page.contains('\u{200f}')
             && page.contains("&#60;img src=x&#62;"),
         "{page}"
     );

@@ -144,3 +144,15 @@ fn an_invalid_file_is_refused_with_the_place() {
         assert!(refusal.contains(error), "expected `{error}` in: {refusal}");
     }
 }
+
+#[test]
+fn references_resolve_under_ids_that_a_uri_parser_refuses() {
+    for (base, id, reference) in [
+        ("urn:shop:types/order", "urn:shop:types/money", "money"),
+        ("Order", "Page<Order Line>", "Page<Order%20Line>"),
+    ] {
+        let schema = json!({ "$id": base, "items": { "$ref": reference }, "$defs": { "A": { "$id": id, "type": "string" } } });
+        let canonical = outbox_contracts::document::canonical(&schema);
+        assert!(canonical.is_ok(), "{canonical:?}");
+    }
+}
