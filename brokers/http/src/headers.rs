@@ -1,8 +1,9 @@
 //! Request headers. A publisher's header never overrides a connection header or one that the sink sets.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::SystemTime};
+use std::{collections::BTreeMap, time::SystemTime};
 
 use outbox::sink::Outgoing;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::signature::seconds;
@@ -62,24 +63,26 @@ pub(crate) enum Encoding {
 
 /// Encodes the text as a header value that contains no line breaks. Returns `None` if the text is empty.
 pub(crate) fn encoded(text: &str, encoding: Encoding) -> Option<HeaderValue> {
-    let is_printable = |byte: u8| matches!(byte, b' '..=b'~');
-    let is_plain = text.bytes().all(is_printable);
-    let mut value = String::with_capacity(text.len());
-    for (at, byte) in text.bytes().enumerate() {
-        let is_special = match encoding {
-            Encoding::Reversible => {
-                byte == b'%' || byte == b' ' && (at == 0 || at + 1 == text.len())
-            }
-            Encoding::CloudEvents => matches!(byte, b' ' | b'"' | b'%'),
-            Encoding::Publisher => byte == b'%' && !is_plain,
-        };
-        if is_special || !is_printable(byte) {
-            // Writing into a `String` can't fail.
-            let _ = write!(value, "%{byte:02X}");
-        } else {
-            value.push(char::from(byte));
+    const PERCENT: &AsciiSet = &CONTROLS.add(b'%');
+    const CLOUD_EVENTS: &AsciiSet = &PERCENT.add(b' ').add(b'"');
+    let escaped = |set| utf8_percent_encode(text, set).to_string();
+    let value = match encoding {
+        Encoding::Publisher if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
+            text.to_owned()
         }
-    }
+        Encoding::Publisher => escaped(PERCENT),
+        Encoding::CloudEvents => escaped(CLOUD_EVENTS),
+        Encoding::Reversible => {
+            let mut value = escaped(PERCENT);
+            if value.starts_with(' ') {
+                value.replace_range(..1, "%20");
+            }
+            if value.ends_with(' ') {
+                value.replace_range(value.len() - 1.., "%20");
+            }
+            value
+        }
+    };
     let value = HeaderValue::from_str(&value).ok()?;
     (!value.is_empty()).then_some(value)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use outbox::source::Record;
+use percent_encoding::percent_decode;
 
 use super::{request::Endpoint, scheme::Event};
 use crate::headers::{Encoding, encoded, is_login, is_reserved};
@@ -155,19 +156,5 @@ fn as_published(value: &HeaderValue) -> Vec<u8> {
 
 /// A `%` that is not followed by two hexadecimal digits stays as it is.
 fn percent_decoded(value: &HeaderValue) -> Vec<u8> {
-    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
-    let mut rest = value.as_bytes();
-    let mut bytes = Vec::with_capacity(value.len());
-    while let [first, tail @ ..] = rest {
-        if let [b'%', high, low, tail @ ..] = rest
-            && let (Some(high), Some(low)) = (digit(*high), digit(*low))
-        {
-            bytes.push(high * 16 + low);
-            rest = tail;
-        } else {
-            bytes.push(*first);
-            rest = tail;
-        }
-    }
-    bytes
+    percent_decode(value.as_bytes()).collect()
 }
