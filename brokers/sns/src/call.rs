@@ -1,10 +1,23 @@
 //! Sends messages in batch API calls, and reports the outcome of each message.
 
-use outbox::{HandlerError, sink::Outgoing};
+use std::sync::Arc;
+
+use outbox::{
+    HandlerError,
+    sink::{Breaker, Outgoing},
+};
 
 use crate::entry::{Entry, TIMEOUT, calls};
 
 const NO_RESPONSE: &str = "AWS did not respond in time; check the network, including proxies, security groups and VPC endpoints";
+
+/// The part of a sink that is the same for SNS and SQS.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    destination: Arc<dyn Fn(&str) -> String + Send + Sync>,
+    pub(crate) always_send_topic: bool,
+    breaker: Breaker,
+}
 
 /// The differences between SNS and SQS.
 pub(crate) trait Service: Sync {
@@ -46,6 +59,75 @@ pub(crate) enum Failure {
     Refused(String),
 }
 
+// The two SDKs have types with the same methods, but no trait in common, so the conversions are macros.
+
+/// Converts a call's entries to an SDK's type, whose builder sets the body with the method `$body`.
+macro_rules! sdk_entries {
+    ($call:expr, $Entry:ty, $Attribute:ty, $body:ident) => {{
+        let mut entries = Vec::new();
+        for (n, entry) in $call.iter().enumerate() {
+            let mut built = <$Entry>::builder().id(n.to_string()).$body(entry.body());
+            for (name, value) in &entry.attributes {
+                let attribute = <$Attribute>::builder().data_type("String");
+                built = built.message_attributes(name, attribute.string_value(value).build()?);
+            }
+            if let Some(group) = &entry.group {
+                let id = entry.message.id().to_string();
+                built = built.message_group_id(group).message_deduplication_id(id);
+            }
+            entries.push(built.build()?);
+        }
+        entries
+    }};
+}
+
+/// Converts an SDK's response to an [`Answer`].
+macro_rules! answer {
+    ($response:expr) => {{
+        let response = $response;
+        // The id of an accepted entry is optional in SNS, and required in SQS.
+        let taken = response.successful().iter().map(|done| done.id());
+        let refused = response
+            .failed()
+            .iter()
+            .map(|failed| $crate::call::Refused {
+                id: failed.id().to_owned(),
+                code: failed.code().to_owned(),
+                text: failed.message().map(str::to_owned),
+                senders_fault: failed.sender_fault(),
+            });
+        $crate::call::Answer {
+            taken: taken.filter_map(Option::from).map(str::to_owned).collect(),
+            refused: refused.collect(),
+        }
+    }};
+}
+
+pub(crate) use {answer, sdk_entries};
+
+impl Sender {
+    pub(crate) fn new(destination: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        Self {
+            destination: Arc::new(destination),
+            always_send_topic: false,
+            breaker: Breaker::default(),
+        }
+    }
+
+    pub(crate) fn destination(&self, topic: &str) -> String {
+        (self.destination)(topic)
+    }
+
+    /// Sends messages of one topic, and reports the outcome of each.
+    pub(crate) async fn deliver(&self, service: &impl Service, messages: Vec<Outgoing>) {
+        if let Some(first) = messages.first() {
+            let destination = self.destination(first.topic());
+            let send = |messages| send(service, &destination, messages, self.always_send_topic);
+            self.breaker.deliver(messages, send).await;
+        }
+    }
+}
+
 impl Answer {
     /// Reports the outcome of the entry `id`, like [`Failure::report`].
     fn report(&self, id: &str, entry: Entry) -> Option<Entry> {
@@ -73,8 +155,7 @@ impl Failure {
     }
 }
 
-/// Sends messages of one topic, and reports the outcome of each.
-pub(crate) async fn deliver<S: Service>(
+async fn send<S: Service>(
     service: &S,
     destination: &str,
     messages: Vec<Outgoing>,
