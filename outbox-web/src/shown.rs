@@ -3,6 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
+use outbox_text::needs_escape;
+pub(crate) use outbox_text::{spaced_age as age, thousands};
 
 /// The limit at which message counts stop.
 pub(crate) const COUNTED: u64 = 10_000;
@@ -33,8 +35,8 @@ pub(crate) fn name(topic: &str) -> Markup {
 }
 
 fn visible(text: &str) -> Markup {
-    let parts = text.split_inclusive(steers).map(|part| {
-        let last = part.chars().next_back().filter(|c| steers(*c));
+    let parts = text.split_inclusive(is_escaped).map(|part| {
+        let last = part.chars().next_back().filter(|c| is_escaped(*c));
         let plain = &part[..part.len() - last.map_or(0, char::len_utf8)];
         (plain, last)
     });
@@ -46,13 +48,9 @@ fn visible(text: &str) -> Markup {
     }
 }
 
-/// Whether a character is invisible but can change how other characters are displayed.
-fn steers(c: char) -> bool {
-    let hides = matches!(
-        c,
-        '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
-    );
-    hides || (c.is_control() && !matches!(c, '\n' | '\t'))
+/// A page can show line breaks and tabs as they are.
+fn is_escaped(c: char) -> bool {
+    needs_escape(c) && !matches!(c, '\n' | '\t')
 }
 
 /// Formats a count, with a `+` if it reached the limit.
@@ -73,40 +71,11 @@ pub(crate) fn number(number: u64) -> Markup {
     }
 }
 
-/// Formats a count with a noun in the singular or plural.
+/// Formats a count with a noun in the singular or plural, and with a `+` if it reached the limit.
 pub(crate) fn counted(number: u64, thing: &str) -> String {
     match number {
-        1 => format!("1 {thing}"),
-        _ => format!("{} {thing}s", count(number)),
-    }
-}
-
-pub(crate) fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (n, digit) in digits.chars().enumerate() {
-        if n > 0 && (digits.len() - n).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// Formats a duration in its two largest units.
-pub(crate) fn age(age: Duration) -> String {
-    const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
-    let secs = age.as_secs();
-    let first = UNITS.iter().position(|(_, unit)| secs >= *unit);
-    let first = first.unwrap_or(UNITS.len() - 1);
-    let (name, unit) = UNITS[first];
-    let text = format!("{} {name}", secs / unit);
-    // Seconds are omitted once the duration reaches a minute.
-    match UNITS.get(first + 1) {
-        Some((next, smaller)) if *next != "s" && secs % unit >= *smaller => {
-            format!("{text} {} {next}", secs % unit / smaller)
-        }
-        _ => text,
+        COUNTED.. => format!("{} {thing}s", count(number)),
+        _ => outbox_text::counted(number, thing),
     }
 }
 
@@ -182,7 +151,7 @@ pub(crate) fn indented(json: &str) -> String {
     };
     while let Some(c) = parts.next() {
         if in_string {
-            match steers(c) {
+            match is_escaped(c) {
                 // Every such character fits in four hex digits.
                 true => text.push_str(&format!("\\u{:04x}", u32::from(c))),
                 false => text.push(c),
@@ -225,20 +194,6 @@ pub(crate) fn indented(json: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ages_have_their_two_largest_units() {
-        for (secs, text) in [
-            (0, "0 s"),
-            (59, "59 s"),
-            (61, "1 min"),
-            (3_600, "1 h"),
-            (3_661, "1 h 1 min"),
-            (86_400 * 3 + 7_200, "3 d 2 h"),
-        ] {
-            assert_eq!(age(Duration::from_secs(secs)), text);
-        }
-    }
 
     #[test]
     fn counts_at_the_limit_get_a_plus() {
