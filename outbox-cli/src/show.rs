@@ -2,10 +2,13 @@
 
 use std::{
     io::{self, Write as _},
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
+use outbox_text::needs_escape;
+pub(crate) use outbox_text::{age, counted, thousands};
+use shell_quote::{Bash, Quote as _};
 
 use crate::failure::Failure;
 
@@ -99,13 +102,13 @@ fn with_bold_header(table: &Table) -> String {
     text
 }
 
-/// Escapes control characters and the characters that change the text direction.
+/// Escapes control characters, invisible characters and those that change the text direction.
 pub(crate) fn safe(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
             '\n' => safe.push_str("\\n"),
-            c if steers(c) => safe.extend(c.escape_unicode()),
+            c if needs_escape(c) => safe.extend(c.escape_unicode()),
             c => safe.push(c),
         }
     }
@@ -124,17 +127,23 @@ pub(crate) fn safe_json(json: &str) -> String {
             '\n' | '\t' => safe.push(c),
             '\r' => {}
             // All of these code points fit in four hex digits.
-            c if steers(c) => safe.push_str(&format!("\\u{:04x}", u32::from(c))),
+            c if needs_escape(c) => safe.push_str(&format!("\\u{:04x}", u32::from(c))),
             c => safe.push(c),
         }
     }
     safe
 }
 
-pub(crate) fn steers(c: char) -> bool {
-    let turns =
-        matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    c.is_control() || turns
+/// Like [`safe`], for Prometheus text, whose label values have any topic that plain SQL has inserted.
+pub(crate) fn safe_metrics(page: &str) -> String {
+    let mut safe = String::with_capacity(page.len());
+    for c in page.chars() {
+        match c != '\n' && needs_escape(c) {
+            true => safe += &format!("\\{}", c.escape_unicode()),
+            false => safe.push(c),
+        }
+    }
+    safe
 }
 
 /// Prints a result as JSON.
@@ -154,7 +163,7 @@ pub(crate) fn word(word: &str) -> String {
 /// expand, or end early, gets a placeholder.
 fn windows_word(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:/\\".contains(c);
-    let is_special = |c: char| steers(c) || "\"%$`\u{201c}\u{201d}\u{201e}".contains(c);
+    let is_special = |c: char| needs_escape(c) || "\"%$`\u{201c}\u{201d}\u{201e}".contains(c);
     if !word.is_empty() && !word.starts_with(['@', '-']) && word.chars().all(plain) {
         word.to_owned()
     } else if word.contains(is_special) || word.ends_with('\\') {
@@ -166,23 +175,11 @@ fn windows_word(word: &str) -> String {
 
 /// Can show any word, so it also serves for names that are only read.
 pub(crate) fn unix_word(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
+    match shlex::try_quote(word) {
+        Ok(quoted) if !word.contains(needs_escape) => quoted.into_owned(),
+        // Only `$'…'` can express such a character without containing it. Given bytes, `Bash` escapes all but printable ASCII.
+        _ => Bash::quote(word.as_bytes()),
     }
-    if !word.contains(steers) {
-        return format!("'{}'", word.replace('\'', "'\\''"));
-    }
-    // Only this kind of quotes can express a control character without containing it.
-    let escape = |c: char| match steers(c) || matches!(c, '\'' | '\\') {
-        true => c
-            .to_string()
-            .bytes()
-            .map(|byte| format!("\\{byte:03o}"))
-            .collect(),
-        false => c.to_string(),
-    };
-    format!("$'{}'", word.chars().map(escape).collect::<String>())
 }
 
 /// The name under which people know a queue. An unnamed handler has its topic's name, also while it gets copies as `topic@`.
@@ -203,25 +200,6 @@ pub(crate) fn cut(text: &str, longest: usize) -> String {
     }
 }
 
-/// Formats a duration in its two largest units.
-pub(crate) fn age(age: Duration) -> String {
-    const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-    let mut left = age.as_secs();
-    let mut text = String::new();
-    let first = UNITS
-        .iter()
-        .position(|(_, unit)| left >= *unit)
-        .unwrap_or(3);
-    for (name, unit) in UNITS.iter().skip(first).take(2) {
-        if !text.is_empty() && left < *unit {
-            break;
-        }
-        text.push_str(&format!("{}{name}", left / unit));
-        left %= unit;
-    }
-    text
-}
-
 /// Formats the time elapsed since `time`.
 pub(crate) fn ago(time: SystemTime) -> String {
     age(SystemTime::now().duration_since(time).unwrap_or_default())
@@ -237,47 +215,9 @@ pub(crate) fn messages(count: u64) -> String {
     counted(count, "message")
 }
 
-/// Formats a count with a singular or plural noun.
-pub(crate) fn counted(count: u64, thing: &str) -> String {
-    match count {
-        1 => format!("1 {thing}"),
-        _ => format!("{} {thing}s", thousands(count)),
-    }
-}
-
-/// Formats a number with thousands separators.
-pub(crate) fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (n, digit) in digits.chars().enumerate() {
-        if n > 0 && (digits.len() - n).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ages_have_their_two_largest_units() {
-        let cases = [
-            (0, "0s"),
-            (59, "59s"),
-            (60, "1m"),
-            (61, "1m1s"),
-            (3_600, "1h"),
-            (3_661, "1h1m"),
-            (86_400 * 3 + 7_200, "3d2h"),
-            (86_400 + 59, "1d"),
-        ];
-        for (secs, text) in cases {
-            assert_eq!(age(Duration::from_secs(secs)), text);
-        }
-    }
 
     #[test]
     fn control_characters_are_escaped() {
@@ -291,8 +231,9 @@ mod tests {
     fn words_are_quoted_for_the_shell() {
         assert_eq!(unix_word("orders.placed"), "orders.placed");
         assert_eq!(unix_word("x; rm -r ~"), "'x; rm -r ~'");
-        assert_eq!(unix_word("a'b"), "'a'\\''b'");
-        assert_eq!(unix_word("a'b\u{1b}"), "$'a\\047b\\033'");
+        assert_eq!(unix_word("a'b"), "\"a'b\"");
+        assert_eq!(unix_word("a'b\u{1b}"), r"$'a\'b\e'");
+        assert_eq!(unix_word("a\u{202e}"), r"$'a\xE2\x80\xAE'");
         assert_eq!(unix_word(""), "''");
     }
 
@@ -338,11 +279,5 @@ mod tests {
         let read = |json| serde_json::from_str::<serde_json::Value>(json).expect("JSON");
         assert_eq!(read(&shown), read(json));
         assert_eq!(safe_json("no\njson"), "no\\njson");
-    }
-
-    #[test]
-    fn numbers_have_thousands_separators() {
-        let numbers = [0, 999, 1_000, 1_234_567].map(thousands);
-        assert_eq!(numbers, ["0", "999", "1,000", "1,234,567"]);
     }
 }

@@ -5,9 +5,12 @@
     expect(unused_variables, reason = "the feature `metrics` is off")
 )]
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::{operator::Stats, relay::SourceStatus};
+use crate::{
+    operator::{RouteStats, SourceStats, Stats},
+    relay::SourceStatus,
+};
 
 pub(crate) fn published(topic: &'static str) {
     #[cfg(feature = "metrics")]
@@ -165,10 +168,34 @@ impl Drop for Handling {
     }
 }
 
-/// Sets the gauges for this outbox's table. `outbox stats --prometheus` prints the same gauges under the same names.
+/// Sets the gauges of the table at `place`.
 pub(crate) fn backlog(stats: &Stats, place: &str) {
     #[cfg(feature = "metrics")]
-    backlog::set(stats, place);
+    {
+        use std::{
+            collections::{BTreeMap, BTreeSet},
+            sync::{Mutex, PoisonError},
+        };
+
+        type Keys = BTreeSet<(&'static str, Labels)>;
+        /// For each outbox, the series that the last update has set.
+        static SET: Mutex<BTreeMap<String, Keys>> = Mutex::new(BTreeMap::new());
+
+        let mut series = Keys::new();
+        for gauge in GAUGES {
+            for (labels, value) in gauge.samples(stats) {
+                metrics::gauge!(gauge.name, &labels).set(value);
+                series.insert((gauge.name, labels));
+            }
+        }
+        let mut set = SET.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = set.entry(place.to_owned()).or_default();
+        // The series of a route without rows, or of a source that is gone, would keep their last values, and alerts would never clear.
+        for (name, labels) in before.difference(&series) {
+            metrics::gauge!(*name, labels).set(0);
+        }
+        *before = series;
+    }
 }
 
 /// Records that the statistics could not be read, so that the last number of relays does not pass for the current one.
@@ -239,44 +266,13 @@ pub(crate) fn describe() {
             "outbox_source_gaps_total",
             "times that a broker lost records before they were read"
         );
-        describe_gauge!(
-            "outbox_source_failing",
-            "1 if a relay cannot make progress with a source, at the last `Outbox::stats`"
-        );
-        describe_gauge!(
-            "outbox_source_lost_records",
-            "records in all gaps of a source, at the last `Outbox::stats`"
-        );
-        describe_gauge!(
-            "outbox_source_last_gap_timestamp_seconds",
-            Unit::Seconds,
-            "Unix time of a source's last gap, at the last `Outbox::stats`"
-        );
         describe_gauge!("outbox_in_flight", "handlers currently running");
-        describe_gauge!("outbox_messages", "rows at the last `Outbox::stats`");
-        let blocked = "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
-        describe_gauge!("outbox_held_up_keys", blocked);
-        let oldest = "age of the oldest due message at the last `Outbox::stats`";
-        describe_gauge!("outbox_oldest_due_seconds", Unit::Seconds, oldest);
-        let failing = "failed messages that wait for another attempt at the last `Outbox::stats`";
-        describe_gauge!("outbox_failing_messages", failing);
-        let failing = "how long the oldest failing message has been failing";
-        describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
-        let postponed = "messages that their handler has postponed, at the last `Outbox::stats`";
-        describe_gauge!("outbox_postponed_messages", postponed);
-        let postponed = "time since the oldest postponed message was published";
-        describe_gauge!("outbox_oldest_postponed_seconds", Unit::Seconds, postponed);
-        let outage =
-            "how long the handler or sink has been unavailable, at the last `Outbox::stats`";
-        describe_gauge!("outbox_outage_seconds", Unit::Seconds, outage);
-        let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
-        describe_gauge!("outbox_unrouted", unrouted);
-        describe_gauge!("outbox_relays", "live relays at the last `Outbox::stats`");
-        describe_gauge!(
-            "outbox_stats_timestamp_seconds",
-            Unit::Seconds,
-            "Unix time of the last `Outbox::stats`"
-        );
+        for gauge in GAUGES {
+            match gauge.name.ends_with("_seconds") {
+                true => describe_gauge!(gauge.name, Unit::Seconds, gauge.help),
+                false => describe_gauge!(gauge.name, gauge.help),
+            }
+        }
         let handling = "how long handlers ran";
         describe_histogram!("outbox_handler_seconds", Unit::Seconds, handling);
         let late = "time from when a message was due to the start of its handler";
@@ -284,116 +280,151 @@ pub(crate) fn describe() {
     }
 }
 
-/// Gauges for the contents of the table.
-#[cfg(feature = "metrics")]
-mod backlog {
-    use std::{
-        collections::{BTreeMap, BTreeSet},
-        sync::{Mutex, PoisonError},
-        time::UNIX_EPOCH,
-    };
+/// A gauge that is read from the statistics of an outbox.
+#[derive(Debug)]
+pub struct Gauge {
+    /// The name of the metric.
+    pub name: &'static str,
+    /// Its description.
+    pub help: &'static str,
+    series: Series,
+}
 
-    use metrics::gauge;
+/// The names and the values of a series' labels.
+type Labels = Vec<(&'static str, String)>;
 
-    use crate::operator::{RouteStats, Stats};
+/// What a gauge has a series for, and how the value of each is read.
+#[derive(Debug)]
+enum Series {
+    Outbox(fn(&Stats) -> f64),
+    Routes(fn(&RouteStats) -> f64),
+    StatesOfRoutes,
+    Sources(fn(&SourceStats) -> f64),
+}
 
-    /// For each outbox, the topics and versions that had rows at the last update.
-    static COUNTED: Mutex<BTreeMap<String, BTreeSet<(String, u32)>>> = Mutex::new(BTreeMap::new());
+/// The gauges of the table, which `Outbox::stats` sets and `outbox stats --prometheus` prints.
+pub static GAUGES: &[Gauge] = &[
+    Gauge {
+        name: "outbox_relays",
+        help: "number of live relays",
+        series: Series::Outbox(|stats| stats.relays.len() as f64),
+    },
+    Gauge {
+        name: "outbox_stats_timestamp_seconds",
+        help: "Unix time at which these gauges were read",
+        series: Series::Outbox(|_| seconds_since(Some(UNIX_EPOCH))),
+    },
+    Gauge {
+        name: "outbox_messages",
+        help: "number of messages in the table, by state",
+        series: Series::StatesOfRoutes,
+    },
+    Gauge {
+        name: "outbox_oldest_due_seconds",
+        help: "age of the oldest due message",
+        series: Series::Routes(|route| seconds(route.oldest_due)),
+    },
+    Gauge {
+        name: "outbox_failing_messages",
+        help: "number of failed messages waiting for a retry",
+        series: Series::Routes(|route| route.failing as f64),
+    },
+    Gauge {
+        name: "outbox_oldest_failing_seconds",
+        help: "how long the oldest failing message has been failing",
+        series: Series::Routes(|route| seconds_since(route.failing_since)),
+    },
+    Gauge {
+        name: "outbox_postponed_messages",
+        help: "number of messages that their handler has postponed",
+        series: Series::Routes(|route| route.postponed as f64),
+    },
+    Gauge {
+        name: "outbox_oldest_postponed_seconds",
+        help: "time since the oldest postponed message was published",
+        series: Series::Routes(|route| seconds(route.oldest_postponed)),
+    },
+    Gauge {
+        name: "outbox_outage_seconds",
+        help: "how long the handler or sink has been unavailable",
+        series: Series::Routes(|route| {
+            seconds_since(route.unavailable.as_ref().map(|outage| outage.since))
+        }),
+    },
+    Gauge {
+        name: "outbox_held_up_keys",
+        help: "number of keys of ordered topics that are blocked by a failed message",
+        series: Series::Routes(|route| route.blocked_keys as f64),
+    },
+    Gauge {
+        name: "outbox_unrouted",
+        help: "1 if messages are pending and no live relay serves them",
+        series: Series::Routes(|route| route.unrouted.into()),
+    },
+    Gauge {
+        name: "outbox_source_failing",
+        help: "1 if a relay cannot make progress with the source",
+        series: Series::Sources(|source| source.error.is_some().into()),
+    },
+    Gauge {
+        name: "outbox_source_lost_records",
+        help: "number of records in all gaps of the source",
+        series: Series::Sources(|source| source.lost as f64),
+    },
+    Gauge {
+        name: "outbox_source_last_gap_timestamp_seconds",
+        help: "Unix time of the source's last gap, or 0",
+        series: Series::Sources(|source| {
+            let time = source.last_gap_at;
+            seconds(time.and_then(|time| time.duration_since(UNIX_EPOCH).ok())).trunc()
+        }),
+    },
+];
 
-    const STATES: [&str; 4] = ["pending", "processing", "delivered", "dead"];
-
-    /// The gauge values of one topic and version. They are zero once it has no rows.
-    #[derive(Default)]
-    struct Figures {
-        oldest_due: f64,
-        failing: u64,
-        failing_for: f64,
-        postponed: u64,
-        oldest_postponed: f64,
-        unavailable_for: f64,
-        blocked_keys: u64,
-        is_unrouted: bool,
-        /// The number of rows in each of `STATES`.
-        rows: [u64; 4],
-    }
-
-    pub(super) fn set(stats: &Stats, place: &str) {
-        gauge!("outbox_relays").set(float(stats.relays.len() as u64));
-        gauge!("outbox_stats_timestamp_seconds")
-            .set(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64());
-        for route in &stats.routes {
-            Figures::of(route).set(&route.topic, route.version);
-        }
-        for (name, source) in &stats.sources {
-            let labels = [("source", name.clone())];
-            let last_gap = source
-                .last_gap_at
-                .and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-            gauge!("outbox_source_failing", &labels).set(float(source.error.is_some().into()));
-            gauge!("outbox_source_lost_records", &labels).set(float(source.lost));
-            gauge!("outbox_source_last_gap_timestamp_seconds", &labels)
-                .set(float(last_gap.unwrap_or_default().as_secs()));
-        }
+impl Gauge {
+    /// Returns the labels and the value of each series.
+    #[must_use]
+    pub fn samples(&self, stats: &Stats) -> Vec<(Labels, f64)> {
         let routes = stats.routes.iter();
-        let now: BTreeSet<_> = routes
-            .map(|route| (route.topic.clone(), route.version))
-            .collect();
-        let before = {
-            let mut counted = COUNTED.lock().unwrap_or_else(PoisonError::into_inner);
-            counted.insert(place.to_owned(), now.clone())
-        };
-        // Reset the routes that have no rows left. Otherwise their gauges would keep the last value, and alerts would never clear.
-        for (topic, version) in before.unwrap_or_default().difference(&now) {
-            Figures::default().set(topic, *version);
-        }
-    }
-
-    impl Figures {
-        fn of(route: &RouteStats) -> Self {
-            let failing_for = route.failing_since.and_then(|since| since.elapsed().ok());
-            let outage = route.unavailable.as_ref();
-            let unavailable_for = outage.and_then(|outage| outage.since.elapsed().ok());
-            Self {
-                unavailable_for: unavailable_for.unwrap_or_default().as_secs_f64(),
-                oldest_due: route.oldest_due.unwrap_or_default().as_secs_f64(),
-                failing: route.failing,
-                failing_for: failing_for.unwrap_or_default().as_secs_f64(),
-                postponed: route.postponed,
-                oldest_postponed: route.oldest_postponed.unwrap_or_default().as_secs_f64(),
-                blocked_keys: route.blocked_keys,
-                is_unrouted: route.unrouted,
-                rows: [
-                    route.pending(),
-                    route.processing,
-                    route.delivered,
-                    route.dead,
-                ],
-            }
-        }
-
-        fn set(&self, topic: &str, version: u32) {
-            let labels = [
-                ("topic", topic.to_owned()),
-                ("version", version.to_string()),
-            ];
-            gauge!("outbox_oldest_due_seconds", &labels).set(self.oldest_due);
-            gauge!("outbox_failing_messages", &labels).set(float(self.failing));
-            gauge!("outbox_oldest_failing_seconds", &labels).set(self.failing_for);
-            gauge!("outbox_postponed_messages", &labels).set(float(self.postponed));
-            gauge!("outbox_oldest_postponed_seconds", &labels).set(self.oldest_postponed);
-            gauge!("outbox_outage_seconds", &labels).set(self.unavailable_for);
-            gauge!("outbox_held_up_keys", &labels).set(float(self.blocked_keys));
-            gauge!("outbox_unrouted", &labels).set(float(self.is_unrouted.into()));
-            for (state, rows) in STATES.into_iter().zip(self.rows) {
-                let [topic, version] = labels.clone();
-                let labels = [topic, version, ("state", state.to_owned())];
-                gauge!("outbox_messages", &labels).set(float(rows));
+        match self.series {
+            Series::Outbox(value) => vec![(Vec::new(), value(stats))],
+            Series::Routes(value) => routes.map(|route| (labels(route), value(route))).collect(),
+            Series::StatesOfRoutes => routes.flat_map(by_state).collect(),
+            Series::Sources(value) => {
+                let sources = stats.sources.iter();
+                sources
+                    .map(|(name, source)| (vec![("source", name.clone())], value(source)))
+                    .collect()
             }
         }
     }
+}
 
-    #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
-    fn float(count: u64) -> f64 {
-        count as f64
-    }
+fn labels(route: &RouteStats) -> Labels {
+    vec![
+        ("topic", route.topic.clone()),
+        ("version", route.version.to_string()),
+    ]
+}
+
+fn by_state(route: &RouteStats) -> [(Labels, f64); 4] {
+    let states = [
+        ("pending", route.pending()),
+        ("processing", route.processing),
+        ("delivered", route.delivered),
+        ("dead", route.dead),
+    ];
+    states.map(|(state, rows)| {
+        let mut labels = labels(route);
+        labels.push(("state", state.to_owned()));
+        (labels, rows as f64)
+    })
+}
+
+fn seconds(duration: Option<Duration>) -> f64 {
+    duration.unwrap_or_default().as_secs_f64()
+}
+
+fn seconds_since(time: Option<SystemTime>) -> f64 {
+    seconds(time.and_then(|time| time.elapsed().ok()))
 }

@@ -30,6 +30,7 @@ pub use crate::{
         IntoOutcomes, Outcome, Outcomes, Policy, Started, decide,
     },
     message::TableChanges,
+    meter::{GAUGES, Gauge},
     publish::{Publishing, publication::owned_publication, validator::from_validator},
     router::{
         Entry, Handle, Handler, Router,

@@ -1,17 +1,13 @@
 //! `outbox grants`.
 
 use outbox::operator::Role;
+use outbox_text::needs_escape;
 
-use crate::{
-    args::Grants,
-    database::Database,
-    failure::Failure,
-    show::{print, steers},
-};
+use crate::{args::Grants, database::Database, failure::Failure, show::print};
 
 pub(super) fn grants(database: &Database, args: &Grants) -> Result<(), Failure> {
     // Escaping such a character for the terminal would name another role.
-    if args.to.contains(steers) {
+    if args.to.contains(needs_escape) {
         return Err(Failure::Usage(
             "--to contains a control character; pass the name of one database role".to_owned(),
         ));

@@ -145,7 +145,6 @@ impl<'c> Server<'c> {
         let scan = Scan::of(self.database, &self.config.patterns).await;
         self.status.scanned(scan.is_ok());
         let scan = scan?;
-        self.status.counted(&scan.stats);
         self.warn_of_left(&scan.stats);
         for topic in scan.received.difference(&self.received) {
             tracing::info!(

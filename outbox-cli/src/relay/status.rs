@@ -1,7 +1,6 @@
 //! The relay's `/health`, `/ready` and `/metrics` endpoints.
 
 use std::{
-    collections::BTreeSet,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -10,14 +9,13 @@ use std::{
 };
 
 use axum::{Json, Router, http::StatusCode, response::IntoResponse, routing::get};
-use metrics::gauge;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use outbox::{Relay, operator::Stats, relay::Health, sink::Forwards};
+use outbox::{Relay, relay::Health, sink::Forwards};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{destination::Destination, tls};
-use crate::{config::Variables, failure::Failure, show::steers};
+use crate::{config::Variables, failure::Failure, show::safe_metrics};
 
 /// The upper bounds of the histogram buckets, in seconds.
 const BUCKETS: [f64; 10] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, 60.0, 600.0, 3600.0];
@@ -27,8 +25,6 @@ pub(crate) struct Status {
     secrets: Arc<Variables>,
     /// `None` while there is no topic to forward.
     relay: Mutex<Option<Relay<Forwards<Destination>>>>,
-    /// The topics and versions that had rows at the last scan.
-    counted: Mutex<BTreeSet<(String, String)>>,
     /// The error of the last scan for new topics, and the time when scans began to fail.
     looking: Mutex<Option<(String, SystemTime)>>,
     /// Whether the database answered the last scan.
@@ -45,7 +41,6 @@ impl Status {
             metrics,
             secrets,
             relay: Mutex::default(),
-            counted: Mutex::default(),
             looking: Mutex::default(),
             has_scanned: AtomicBool::new(false),
         })
@@ -85,24 +80,6 @@ impl Status {
         }
     }
 
-    /// Resets the gauges of topics whose last row is gone, because the statistics cover only topics that have rows.
-    pub(crate) fn counted(&self, stats: &Stats) {
-        let routes = stats.routes.iter();
-        let routes = routes.map(|route| (route.topic.clone(), route.version.to_string()));
-        let now: BTreeSet<_> = routes.collect();
-        let before = std::mem::replace(&mut *locked(&self.counted), now.clone());
-        for (topic, version) in before.difference(&now) {
-            let labels = [("topic", topic.clone()), ("version", version.clone())];
-            gauge!("outbox_oldest_due_seconds", &labels).set(0);
-            gauge!("outbox_held_up_keys", &labels).set(0);
-            for state in ["pending", "processing", "delivered", "dead"] {
-                let [topic, version] = labels.clone();
-                let labels = [topic, version, ("state", state.to_owned())];
-                gauge!("outbox_messages", &labels).set(0);
-            }
-        }
-    }
-
     /// Serves `/health`, `/ready` and `/metrics`.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
         let health = Arc::clone(&self);
@@ -116,16 +93,8 @@ impl Status {
         }
     }
 
-    /// Plain SQL can put any character into a topic. This escapes them as `outbox stats --prometheus` does.
     fn metrics(&self) -> String {
-        let mut page = String::new();
-        for c in self.metrics.render().chars() {
-            match c != '\n' && steers(c) {
-                true => page += &format!("\\{}", c.escape_unicode()),
-                false => page.push(c),
-            }
-        }
-        page
+        safe_metrics(&self.metrics.render())
     }
 
     /// Returns 503 while the database is unusable. `/health` says why.

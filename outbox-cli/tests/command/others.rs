@@ -118,7 +118,7 @@ async fn statistics_are_shown(db: Db) {
 
 /// Plain SQL can insert values that a publisher would reject.
 async fn control_characters_in_rows_are_escaped(db: Db) {
-    let evil = "a\u{1b}[31m; b\u{9b}2J\u{7f}";
+    let evil = "a\u{1b}[31m; \u{61c}\u{200b}\u{2028}b\u{9b}2J\u{7f}";
     // MySQL topics are ASCII, so use only the ASCII part there.
     let topic = db.pick(evil, "a\u{1b}[31m; 2J\u{7f}", evil);
     settled(&db, "dead", topic, evil, evil).await;
@@ -128,6 +128,7 @@ async fn control_characters_in_rows_are_escaped(db: Db) {
     for args in [
         &["stats"][..],
         &["stats", "--json"],
+        &["stats", "--prometheus"],
         &["dead", "list"],
         &["dead", "list", "--json"],
         &["dead", "reasons"],
@@ -137,7 +138,9 @@ async fn control_characters_in_rows_are_escaped(db: Db) {
         &["dead", "show", &id, "--payload", "--json"],
     ] {
         let ran = outbox(&db, args).await;
-        let steers = |c: char| (c.is_control() && c != '\n') || c == '\u{202e}';
+        let steers = |c: char| {
+            (c.is_control() && c != '\n') || "\u{61c}\u{200b}\u{2028}\u{202e}".contains(c)
+        };
         assert!(!ran.ok().contains(steers), "{:?}", ran.out);
         if args.contains(&"--json") {
             let json: serde_json::Value = serde_json::from_str(&ran.out).expect("JSON");

@@ -18,7 +18,8 @@ on_every_database! {
         deliveries_are_counted,
         backlog_gauges_are_set_when_the_backlog_is_counted,
         a_quick_count_sets_no_gauges,
-    a_topic_without_rows_has_gauges_of_zero,
+        a_topic_without_rows_has_gauges_of_zero,
+        a_source_that_is_gone_has_gauges_of_zero,
     ],
     servers: [lost_leases_and_failed_claims_are_counted],
     direct: [a_replaced_listener_is_counted]
@@ -140,6 +141,24 @@ async fn a_topic_without_rows_has_gauges_of_zero(db: Db) {
     assert_eq!(pending("lab.errand"), Some(1.0), "it is another outbox's");
     let unrouted = told.get("outbox_unrouted topic=lab.task version=1");
     assert_eq!(unrouted, Some(&0.0));
+}
+
+async fn a_source_that_is_gone_has_gauges_of_zero(db: Db) {
+    let told = recorded(move || async move {
+        let db = db.reopened().await;
+        db.execute("INSERT INTO outbox_topics (topic, received) VALUES ('a', TRUE)")
+            .await;
+        db.execute("INSERT INTO outbox_sources (name, lost) VALUES ('gone', 12), ('stays', 3)")
+            .await;
+        each!(db, pool => db.outbox().stats(pool).await).expect("counts");
+        db.execute("DELETE FROM outbox_sources WHERE name = 'gone'")
+            .await;
+        each!(db, pool => db.outbox().stats(pool).await).expect("counts");
+    })
+    .await;
+    let lost =
+        ["gone", "stays"].map(|name| told[&format!("outbox_source_lost_records source={name}")]);
+    assert_eq!(lost, [0.0, 3.0]);
 }
 
 async fn lost_leases_and_failed_claims_are_counted(db: Db) {
