@@ -12,12 +12,12 @@ mod look;
 mod manual;
 mod migrate;
 mod roles;
-mod time;
 mod web;
 
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args as Group, Parser, Subcommand};
+use outbox_text::parse;
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -195,7 +195,7 @@ pub(crate) struct Reschedule {
 #[group(required = true, multiple = false)]
 pub(crate) struct When {
     /// Make the message due after this delay, such as 10m or 2h
-    #[arg(long, value_name = "TIME", value_parser = time::length)]
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     pub(crate) r#in: Option<Duration>,
     /// Make the message due immediately
     #[arg(long)]
@@ -264,19 +264,19 @@ pub(crate) struct Purge {
 #[group(required = true, multiple = true)]
 pub(crate) struct Settled {
     /// Delete retained messages that were delivered at least AGE ago
-    #[arg(long, value_name = "AGE", value_parser = time::length)]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration)]
     pub(crate) delivered: Option<Duration>,
     /// Delete messages that were dead-lettered at least AGE ago
-    #[arg(long, value_name = "AGE", value_parser = time::length)]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration)]
     pub(crate) dead: Option<Duration>,
     /// Delete the records of messages discarded at least AGE ago. Applies to all topics, so it cannot be combined with --topic
-    #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration, conflicts_with = "topic")]
     pub(crate) discarded: Option<Duration>,
     /// Delete journal entries written at least AGE ago
-    #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration, conflicts_with = "topic")]
     pub(crate) journal: Option<Duration>,
     /// Delete the inbox entries of messages handled at least AGE ago. If such a message arrives again, it is handled again
-    #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration, conflicts_with = "topic")]
     pub(crate) inbox: Option<Duration>,
 }
 
@@ -446,7 +446,7 @@ pub(crate) struct Replay {
     #[arg(long, value_name = "NAME")]
     pub(crate) to: String,
     /// Only messages published within AGE
-    #[arg(long, value_name = "AGE", value_parser = time::length)]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration)]
     pub(crate) since: Duration,
     #[command(flatten)]
     pub(crate) how: How,

@@ -126,7 +126,7 @@ impl PasswordSource {
 
 impl Origin {
     fn program(line: &str) -> Result<Self, &'static str> {
-        match shlex::split(&with_literal_paths(line)).as_deref() {
+        match shlex::split(line).as_deref() {
             // Other errors name the program, and the variable may be a secret.
             Some([program, ..]) if program.contains('=') => {
                 Err("runs without a shell; to set a variable, begin it with `env`")
@@ -137,26 +137,6 @@ impl Origin {
             _ => Err("is empty or has an unclosed quote; give a program and its arguments"),
         }
     }
-}
-
-/// Doubles each backslash that has nothing to escape, such as those of a Windows path. A shell's rules would drop it.
-fn with_literal_paths(line: &str) -> String {
-    let mut escaped = String::new();
-    let mut quote = None;
-    let mut is_escaped = false;
-    for c in line.chars() {
-        match c {
-            _ if std::mem::take(&mut is_escaped) => {
-                escaped.extend((c.is_alphanumeric() || "._".contains(c)).then_some('\\'))
-            }
-            '\\' => is_escaped = quote != Some('\''),
-            '\'' | '"' if quote.is_none() => quote = Some(c),
-            _ if quote == Some(c) => quote = None,
-            _ => {}
-        }
-        escaped.push(c);
-    }
-    escaped
 }
 
 /// If the program is abandoned before it has exited, ends the processes that it has started too.
@@ -222,9 +202,6 @@ fn parse(text: &str) -> Result<Secret, String> {
     let text = text.trim_end_matches('\r');
     let secret = match serde_json::from_str(text) {
         Ok(object @ serde_json::Value::Object(_)) => Secret::deserialize(object).ok(),
-        _ if looks_like_json(text) => {
-            return Err("gave text that looks like JSON, but is no valid object; write it as {\"password\": \"...\"}".to_owned());
-        }
         _ => Some(Secret {
             username: None,
             password: text.to_owned(),
@@ -234,15 +211,6 @@ fn parse(text: &str) -> Result<Secret, String> {
     secret
         .filter(|secret| is_valid(&secret.password) && secret.username.as_deref().is_none_or(is_valid))
         .ok_or_else(|| "gave no password; expected one line, or a JSON object with `password` and optionally `username`".to_owned())
-}
-
-/// A generated password can begin with a brace too, so that alone is not enough.
-fn looks_like_json(text: &str) -> bool {
-    let start = text.trim_start_matches([' ', '\t', '[', '\'', '"']);
-    text.contains("\"password\"")
-        || start.strip_prefix('{').is_some_and(|members| {
-            members.trim_start().starts_with(['"', '\'', '“']) || members.contains("password")
-        })
 }
 
 /// sqlx looks the password up when it parses a URL, and reveals it only in another URL.

@@ -3,9 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args as Group, Subcommand};
+use outbox_text::parse;
 use uuid::Uuid;
 
-use super::{How, id, time};
+use super::{How, id};
 
 /// Inspect, redrive or discard dead letters
 #[derive(Debug, Subcommand)]
@@ -40,10 +41,10 @@ pub(crate) struct Filter {
     #[arg(long, value_name = "TEXT")]
     pub(crate) with_reason: Option<String>,
     /// Only messages dead-lettered at least AGE ago, such as 2h or 7d
-    #[arg(long, value_name = "AGE", value_parser = time::length)]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration)]
     pub(crate) older_than: Option<Duration>,
     /// Only messages dead-lettered within AGE
-    #[arg(long, value_name = "AGE", value_parser = time::length)]
+    #[arg(long, value_name = "AGE", value_parser = parse::duration)]
     pub(crate) younger_than: Option<Duration>,
 }
 

@@ -1,6 +1,5 @@
 //! Reads the TOML file of `outbox relay` and `outbox web`. Each command parses its own tables.
 
-mod typography;
 mod variables;
 
 use std::{ops::Range, path::Path};
@@ -32,7 +31,6 @@ impl<'p> ConfigFile<'p> {
                 line + 1
             )));
         }
-        let text = typography::repaired(&text).into_owned();
         Ok(Self { path, text })
     }
 

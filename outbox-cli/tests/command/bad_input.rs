@@ -33,6 +33,7 @@ async fn invalid_arguments_are_rejected() {
         &["stats", "--database", "postgres://app:hunter2@localhost/db"],
         &["stats", "--database", "sqlite:x.db", "--table", "no; table"],
         &["purge", "--delivered", "soon", "--database", "sqlite:x.db"],
+        &["purge", "--delivered", "30M", "--database", "sqlite:x.db"],
         &[
             "dead",
             "list",

@@ -31,6 +31,9 @@ async fn settings_are_refused_with_and_without_a_topic() {
         ("lease = '0s'", "`lease` in [relay] is 0ns"),
         ("timeout = '0s'", "`timeout` in [relay] is 0ns"),
         ("max_delay = '0s'", "`max_delay` in [relay] is 0ns"),
+        ("keep_dead = '30M'", "line 3: the unit `M` is ambiguous"),
+        ("backoff = '1s..5M'", "line 3: the unit `M` is ambiguous"),
+        ("name = “shop”", "line 3: "),
         ("max_attempts = 0", "`max_attempts` in [relay] is 0"),
         ("prefetch = 1", "`prefetch` in [relay] is 1"),
         ("concurrency = '4'", "whole number without quotes"),
@@ -63,7 +66,7 @@ async fn invalid_entries_and_schedules_are_refused_with_their_line() {
         ['http.h',; 'http.x'] => line 3: unknown destination
         { ordered = true } => line 2: missing field `to`
         { to = 'http.h', subscriber = 'A' } => not a valid name for a subscriber
-        { to = 'http.h', rate = '0/s' } => line 2: the forward's rate is 0
+        { to = 'http.h', rate = '0/s' } => line 2: a rate of 0 would never start
         { to = 'http.h', rate = '1.5/s' } => line 2: expected a whole number of messages
         { to = 'http.h', batch = 0 } => line 2: the forward's batch is 0
         { to = 'http.h', timeout = '0s' } => line 2: the forward's timeout is 0ns
@@ -131,15 +134,7 @@ warning: no entry in [forward] uses [http.a\u{a0}“b”]
 ";
     for text in [
         clean.clone(),
-        format!("{clean}```\n"),
-        format!("\u{feff}{}\u{1a}", clean.replace('\n', "\r\n")),
-        clean.replace('\n', "\r"),
-        clean
-            .replace(" = ", "\u{a0}=\u{202f}")
-            .replace('\n', "\n\u{200b}"),
-        clean
-            .replace("\"http.h\"", "“http.h”")
-            .replace("'UTC'", "‘UTC’"),
+        format!("\u{feff}{}", clean.replace('\n', "\r\n")),
     ] {
         let ran = dry_run(&db, &text).await;
         assert_eq!((ran.ok(), &*ran.err), (tables, warnings), "{text:?}");

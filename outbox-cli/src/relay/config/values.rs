@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_text::parse;
 use serde::Deserialize;
 
 /// A duration such as `10s` or `2 min`.
@@ -10,12 +11,10 @@ use serde::Deserialize;
 pub(crate) struct Time(pub(crate) Duration);
 
 impl TryFrom<String> for Time {
-    type Error = String;
+    type Error = &'static str;
 
-    fn try_from(text: String) -> Result<Self, String> {
-        let time = humantime::parse_duration(&text);
-        time.map(Self)
-            .map_err(|_| "expected a duration such as \"10s\"".to_owned())
+    fn try_from(text: String) -> Result<Self, &'static str> {
+        parse::duration(&text).map(Self)
     }
 }
 
@@ -28,10 +27,7 @@ impl TryFrom<String> for Backoff {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, &'static str> {
-        let time = |text: &str| humantime::parse_duration(text.trim()).ok();
-        text.split_once("..")
-            .and_then(|(base, cap)| Some(Self(time(base)?, time(cap)?)))
-            .ok_or("expected the first retry delay and the maximum delay, such as \"1s..5m\"")
+        parse::backoff(&text).map(|(base, cap)| Self(base, cap))
     }
 }
 
@@ -44,18 +40,6 @@ impl TryFrom<String> for Rate {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, &'static str> {
-        let period = |text: &str| {
-            let one = if text.starts_with(char::is_alphabetic) {
-                "1"
-            } else {
-                ""
-            };
-            humantime::parse_duration(&format!("{one}{text}")).ok()
-        };
-        text.split_once('/')
-            .and_then(|(count, per)| Some(Self(count.trim().parse().ok()?, period(per.trim())?)))
-            .ok_or(
-                "expected a whole number of messages and a period, such as \"100/s\" or \"30/m\"",
-            )
+        parse::rate(&text).map(|(messages, period)| Self(messages, period))
     }
 }

@@ -125,13 +125,9 @@ async fn a_password_file_is_read_as_editors_save_it(db: Db) {
         (&utf_16[..], "exit code 0"),
         (b"{hunter2\r\n  \r\n\t", "exit code 0"),
         (b"{hunter2 \n", "white space"),
-        (
-            br#"{"username": "a", "password": "hunter2",}"#,
-            "looks like JSON",
-        ),
-        (b"{password: hunter2}", "looks like JSON"),
-        (br#"'{"password": "hunter2"}'"#, "looks like JSON"),
-        (br#"[{"password": "hunter2"}]"#, "looks like JSON"),
+        (b"{\n\"password\": \"hunter2\",\n}", "expected one line"),
+        (b"{hunter\xb2", "save the file as UTF-8"),
+        (&utf_16[2..], "gave no password"),
     ] {
         fs::write(path, contents).expect("writes");
         let shown = stats(&url, &["--password-file", path]).await.shown();
@@ -294,8 +290,12 @@ async fn a_program_without_a_password_is_reported_without_its_output() {
         ("TOKEN=hunter2 vault read", 2, "`env`"),
         ("true", 1, "gave no password"),
         ("./missing hunter2", 1, "cannot be started"),
-        (r"C:\tools\pw.exe hunter2", 1, r"`C:\tools\pw.exe`"),
-        (r#"'a\b'"\c'"\ \\d"#, 1, r"`a\b\c' \d`"),
+        (r"'C:\tools\pw.exe' hunter2", 1, r"`C:\tools\pw.exe`"),
+        (
+            r#""C:\my tools\pw.exe" hunter2"#,
+            1,
+            r"`C:\my tools\pw.exe`",
+        ),
         ("echo 'hunter2", 2, "unclosed quote"),
     ] {
         let ran = stats(&url, &["--password-command", program]).await;
