@@ -1,5 +1,5 @@
 //! Prints the messages that a shop publishes and handles, as a Markdown page or as an AsyncAPI document:
-//! `cargo run --example catalogue --features schema [-- asyncapi]`.
+//! `cargo run --example catalogue [-- asyncapi]`.
 
 use outbox::schema::Catalogue;
 

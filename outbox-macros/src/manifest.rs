@@ -98,14 +98,10 @@ pub(crate) fn missing_for_schemas() -> Option<&'static str> {
             "this package has `schema = true`, but no schema is tested; add `outbox = { …, features = [\"contracts\"] }` under \
              `[dev-dependencies]`",
         ),
-        None if !cfg!(feature = "schema")
-            && with_table(&workspace_text(), "workspace", is_on) == Some(true) =>
-        {
-            Some(
-                "packages do not inherit `schema = true` from the workspace, so no schema is tested; set it under \
-             `[package.metadata.outbox]`, or enable outbox's feature `schema` for all packages",
-            )
-        }
+        None if with_table(&workspace_text(), "workspace", is_on) == Some(true) => Some(
+            "packages do not inherit `schema = true` from the workspace, so no schema is tested; set it under \
+             `[package.metadata.outbox]`",
+        ),
         _ => None,
     }
 }

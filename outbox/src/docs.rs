@@ -6,7 +6,8 @@
 // so that their line numbers are those of the page. rustdoc copies no images, so image links are empty there.
 
 /// Declares a page, followed by links to the API reference. Its examples are tested when the features in `needs` are on. The examples
-/// of a page marked `of_drivers` use crates that this one lacks or renames, so `tests/drivers`, `tests/adoption` and `outbox-web` test them.
+/// of a page marked `of_drivers` use crates that this one lacks or renames, or need schemas switched on, so
+/// `tests/drivers`, `tests/adoption`, `tests/schemas` and `outbox-web` test them.
 macro_rules! page {
     ($name:ident, $file:literal, of_drivers, api $api:literal) => {
         #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
@@ -101,7 +102,7 @@ page!(changing_a_message, "publish/changing-a-message.md", needs [], api
     "[`message`](macro@crate::message), [`DeadLetters::redrive_with`](crate::operator::DeadLetters::redrive_with)");
 page!(renaming, "publish/renaming.md", needs ["sqlite", "testing"], api
     "[`message`](macro@crate::message), [`Event`](derive@crate::Event)");
-page!(contracts, "publish/contracts.md", needs ["schema"], api
+page!(contracts, "publish/contracts.md", of_drivers, api
     "`schema::Service`, [`RelayBuilder::service_file`](crate::relay::RelayBuilder::service_file)");
 page!(compile_errors, "start/compile-errors.md", needs ["postgres"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \

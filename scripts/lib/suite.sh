@@ -2,9 +2,9 @@
 # The builds and the tools that scripts/test and scripts/jobs share.
 
 # Cargo builds a package again for each set of features, so the scripts use only these two selections of packages. The first one shares
-# its build with `cargo test`. The second one adds the library's remaining features: other drivers, and `schema`.
+# its build with `cargo test`. The second one adds the library's remaining features, which are those of other drivers.
 workspace=(--workspace --exclude outbox-drivers-tests --features outbox-cli/brokers)
-drivers=(-p outbox-drivers-tests -p outbox-workspace-hack --features outbox/schema)
+drivers=(-p outbox-drivers-tests -p outbox-workspace-hack)
 
 export RUST_BACKTRACE=${RUST_BACKTRACE:-0}
 

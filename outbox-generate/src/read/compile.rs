@@ -19,8 +19,8 @@ use crate::{
     validate::validate,
 };
 
-/// The work allowed for a schema, plus one step for each of its bytes. Nested alternatives multiply. The release `fbb09a8` reads
-/// schemas with 50,000 parts, and each part takes several steps.
+/// The work allowed for a schema, plus one step for each of its bytes. Nested alternatives multiply. Committed schema files can
+/// have 50,000 parts, and each part takes several steps.
 const MOST_STEPS: usize = 250_000;
 /// A reference with further rules is expanded in place. Once the expansion has outgrown the file, a value that takes more steps than this
 /// gets a definition instead of further copies.

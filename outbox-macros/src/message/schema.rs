@@ -96,9 +96,7 @@ impl Schema {
 /// Whether the types of the crate that is being compiled have schemas.
 #[cfg(feature = "contracts")]
 pub(super) fn is_enabled() -> bool {
-    manifest::settings()
-        .schema
-        .unwrap_or(cfg!(feature = "schema"))
+    manifest::settings().schema == Some(true)
 }
 
 #[cfg(not(feature = "contracts"))]

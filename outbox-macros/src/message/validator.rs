@@ -12,7 +12,7 @@ pub(super) enum Validator {
     Off,
     /// The argument's name.
     On(Ident),
-    /// The item has rules, but no argument. Released versions ignore such rules, so running them could refuse stored messages.
+    /// The item has rules, but no argument. Stored messages were never checked against them, so running them could refuse those.
     Ignored(TokenStream),
 }
 

@@ -51,6 +51,7 @@ fn is_doc(token: Option<&TokenTree>) -> bool {
 /// Methods as in `outbox::Publish`, callable without an import.
 fn methods(ty: TokenStream) -> TokenStream {
     quote! {
+        use outbox::publish::{Enlist, Publication, Publishing};
         impl #ty {
             pub fn publish<'t, Via, T: Enlist<Via> + ?Sized>(
                 &self,

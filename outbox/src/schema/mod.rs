@@ -101,9 +101,7 @@ impl Schema {
 
     /// Lists the changes from this schema to a newer one, field by field, with what each change breaks.
     ///
-    // The example's message has a schema only with the feature `schema`.
-    #[cfg_attr(all(doctest, not(feature = "schema")), doc = "```ignore")]
-    #[cfg_attr(any(not(doctest), feature = "schema"), doc = "```")]
+    /// ```no_run
     /// use outbox::schema::Schema;
     ///
     /// #[outbox::message(topic = "orders.placed")]
@@ -112,16 +110,9 @@ impl Schema {
     ///     pub currency: String,
     /// }
     ///
-    /// # fn main() -> Result<(), outbox::Error> {
-    /// let released = r#"{
-    ///     "x-outbox-topic": "orders.placed",
-    ///     "x-outbox-version": 1,
-    ///     "type": "object",
-    ///     "properties": { "order": { "type": "integer", "format": "int64" } },
-    ///     "required": ["order"]
-    /// }"#;
-    /// let released = Schema::from_json(released)?;
-    /// let present = Schema::of::<OrderPlaced>().expect("it has a schema");
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let released = Schema::from_json(&std::fs::read_to_string("schemas/orders.placed/v1.json")?)?;
+    /// let present = Schema::of::<OrderPlaced>().expect("schemas are switched on");
     /// let changes = released.changes(&present);
     /// assert!(changes.iter().any(|change| change.path == "currency" && change.is_breaking()));
     /// # Ok(())

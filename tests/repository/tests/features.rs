@@ -39,7 +39,7 @@ const NOT_HERE: &str = "tls-native-tls";
 
 /// Features that meet in some lines of the library.
 const TOGETHER: [&str; 5] = [
-    "schema,garde,sqlite",
+    "contracts,garde,sqlite",
     "testing,sqlite",
     "testing,postgres",
     "testing,mysql",

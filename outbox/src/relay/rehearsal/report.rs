@@ -112,12 +112,11 @@ struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| {
-            let affects_layout = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-            match c.is_control() || affects_layout {
+        self.0
+            .chars()
+            .try_for_each(|c| match outbox_text::needs_escape(c) {
                 true => write!(f, "{}", c.escape_default()),
                 false => f.write_char(c),
-            }
-        })
+            })
     }
 }

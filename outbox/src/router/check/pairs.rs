@@ -87,7 +87,7 @@ pub(crate) const fn describe_two_types(
         .and(" get each other's messages; give each type a topic of its own, or add `role = reader` to the narrower one")
 }
 
-/// No released program has an `#[outbox::event]`, so its mistakes can be errors.
+/// A mistake that involves a variant of an `#[outbox::event]` is an error instead of a warning.
 const fn has_variant(first: &HandlerInfo, second: &HandlerInfo) -> bool {
     first.lineage.is_in_enum || second.lineage.is_in_enum
 }

@@ -132,8 +132,8 @@ impl<const N: usize> Table<N> {
             }
         }
         let Some((_, &handler)) = self.handlers_of(required.topic, required.hash).next() else {
-            // The missing handler may be one that did not compile, and the compiler has already reported that. Beside a manual
-            // implementation of `Message`, released versions accept the router, so it gets a warning.
+            // The missing handler may be one that did not compile, and the compiler has already reported that. A manual
+            // implementation of `Message` looks the same here, so the router gets a warning.
             if self.has_unknown() {
                 return;
             }

@@ -61,7 +61,7 @@ pub async fn publish(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox
 }
 
 /// Whether the message has a schema.
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 #[must_use]
 pub fn schema() -> bool {
     outbox::schema::Schema::of::<Sent>().is_some()

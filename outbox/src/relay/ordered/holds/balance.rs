@@ -37,7 +37,8 @@ use crate::{
 /// How often the relay counts the other relays. It also keeps surplus lanes this long, so that their previous holder is no longer counted.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a topic stops following its leader after the leader's holder has refused a lane. That relay is probably an older release.
+/// How long a topic stops following its leader after the leader's holder has refused a lane, as a relay does that serves only
+/// some topics of the group.
 const UNALIGNED_FOR: Duration = Duration::from_secs(600);
 
 /// What the division of a topic's lanes depends on, apart from the holds.
