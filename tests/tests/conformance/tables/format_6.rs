@@ -1,9 +1,6 @@
 //! The tables that the release with format 6 wrote, which use every feature that has an encoding.
 
-use outbox_tests::{
-    Db, each, on_every_database,
-    tables::{assert_same_tables, scripts},
-};
+use outbox_tests::{Db, each, on_every_database, tables::scripts};
 
 use super::{
     released::load,
@@ -104,7 +101,6 @@ async fn released_tables_are_upgraded_after_each_partial_upgrade(db: Db) {
 /// MySQL commits each DDL statement by itself, so a script can end after any of them.
 async fn released_tables_are_upgraded_after_any_statement_was_the_last(db: Db) {
     let all = scripts(&db, "outbox");
-    let current = db.clone();
     let sql: String = all[6..].iter().map(|script| &*script.sql).collect();
     let ends = sql.match_indices(";\n").map(|(at, _)| at + 2);
     let commits = ends.filter(|end| {
@@ -119,7 +115,10 @@ async fn released_tables_are_upgraded_after_any_statement_was_the_last(db: Db) {
         run_by_client(&db, &format!("{}COMMIT;", &sql[..end])).expect("the first part runs");
         upgrade(&db).await;
         is_decoded(&db).await;
-        assert_same_tables(&db, &current).await;
+        let triggers =
+            "SELECT count(*) FROM information_schema.triggers WHERE trigger_schema = DATABASE()";
+        assert_eq!(db.scalar(triggers).await, 0);
+        assert!(!has_transition(&db).await);
         db.remove().await;
     }
 }

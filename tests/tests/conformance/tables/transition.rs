@@ -267,7 +267,7 @@ async fn released_tables_are_decoded_as_the_last_release_decoded_them(db: Db) {
             each_column(COLUMNS, |it| format!("quote({it})"))
         ),
     };
-    let rows = format!("SELECT {row} FROM outbox");
+    let rows = format!("SELECT {row} FROM outbox ORDER BY id");
     let (upgraded, expected) = (load(&db, "d47032a").await, load(&db, IN_TRANSITION).await);
     upgrade(&upgraded).await;
     let found = texts(&upgraded, &rows, 0).await;
