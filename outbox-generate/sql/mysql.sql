@@ -25,7 +25,8 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_lane SMALLINT PATH '$[10]', m_sealed INT PATH '$[11]', m_share SMALLINT PATH '$[12]', m_after BIGINT PATH '$[13]',
     m_on_expiry VARCHAR(16) PATH '$[14]', m_late INT PATH '$[15]', m_window BIGINT PATH '$[16]')) AS message
 ORDER BY message.n
-ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
+ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts
+/*M! RETURNING CAST(JSON_ARRAY(LOWER(HEX(id)), LOWER(HEX(fencing_token))) AS CHAR) AS answer */;
 
 -- name: written
 SELECT LOWER(HEX(UNHEX(listed.id))) AS answer

@@ -294,7 +294,7 @@ def _insert(link: _Link, chunks: list[dict[uuid.UUID, Prepared]]) -> _Steps[list
 
 
 def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[list[str]]:
-    """MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed."""
+    """The new rows are recognized by a temporary token, which is then removed. MariaDB's INSERT returns it, and MySQL needs a query."""
     token = os.urandom(16).hex()
     rows = {row_id.hex: message for row_id, message in chunk.items()}
     taken = yield from _taken_keys(link, rows.values())
@@ -307,8 +307,10 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
     if own := [[row_id] for row_id, message in rows.items() if message.id]:
         for copy in (yield from link.ask("existing_copies", own)):
             rows.pop(json.loads(copy)[0], None)
-    yield from link.ask("insert", [message.row(row_id, token, link.dialect) for row_id, message in rows.items()])
-    written = yield from link.ask("written", [[row_id, token] for row_id in rows])
+    returned = yield from link.ask("insert", [message.row(row_id, token, link.dialect) for row_id, message in rows.items()])
+    written: list[str] = [row_id for row_id, carried in map(json.loads, returned) if carried == token]
+    if not returned:
+        written = yield from link.ask("written", [[row_id, token] for row_id in rows])
     yield from link.ask("untoken", [[row_id, token] for row_id in written])
     return written
 

@@ -274,7 +274,7 @@ export async function publishAll(tx: OutboxTransaction, messages: Iterable<Prepa
     return results;
 }
 
-/** MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed. */
+/** The new rows are recognized by a temporary token, which is then removed. MariaDB's INSERT returns it, and MySQL needs a query. */
 async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>): Promise<string[]> {
     const token = randomBytes(16).toString("hex");
     const rows = new Map(Array.from(chunk, ([id, message]) => [id.replace(/-/g, ""), message]));
@@ -290,16 +290,18 @@ async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>)
         .map(([id]) => [id]);
     // A message is also a duplicate if a subscriber still has a copy of it.
     for (const copy of own.length ? await ask(driver, "existing_copies", own) : []) rows.delete((JSON.parse(copy) as [string])[0]);
-    await ask(
+    const returned = await ask(
         driver,
         "insert",
         Array.from(rows, ([id, message]) => message.row(id, token, 1000)),
     );
-    const written = await ask(
-        driver,
-        "written",
-        Array.from(rows.keys(), (id) => [id, token]),
-    );
+    const written = returned.length
+        ? returned.map((row) => JSON.parse(row) as [string, string | null]).flatMap(([id, carried]) => (carried === token ? [id] : []))
+        : await ask(
+              driver,
+              "written",
+              Array.from(rows.keys(), (id) => [id, token]),
+          );
     await ask(
         driver,
         "untoken",

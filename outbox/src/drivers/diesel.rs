@@ -30,11 +30,14 @@ macro_rules! diesel {
                         return self.batch_execute(sql).map(|()| Vec::new());
                     };
                     let query = diesel_2::sql_query(sql).bind::<Text, _>(parameter);
-                    // diesel must use `execute` instead of `load` for a statement that returns no rows.
-                    if Dialect::$dialect == Dialect::Mysql && !sql.starts_with("SELECT") {
-                        return query.execute(self).map(|_| Vec::new());
-                    }
-                    let rows: Vec<Answer> = query.load(self)?;
+                    let may_have_no_result =
+                        Dialect::$dialect == Dialect::Mysql && !sql.starts_with("SELECT");
+                    let rows: Vec<Answer> = match query.load(self) {
+                        // diesel runs a statement that has no result, and then fails to find its columns. The text does not tell
+                        // whether there is one, because only MariaDB reads an INSERT's RETURNING.
+                        Err(Refused::DeserializationError(_)) if may_have_no_result => Vec::new(),
+                        rows => rows?,
+                    };
                     Ok(rows.into_iter().map(|row| row.answer).collect())
                 };
                 Ok(EnlistedBlocking::by(

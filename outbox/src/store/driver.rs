@@ -26,7 +26,8 @@ pub trait Driver<Via = ()>: Send {
     /// Runs one statement in the open transaction.
     ///
     /// If `parameter` is given, bind it to the statement's only placeholder. The result has a single text column, named `answer`:
-    /// return its value for each row. On MySQL, statements that change data return no rows.
+    /// return its value for each row. On MySQL and MariaDB, a statement that changes data may have no result. Do not decide that by its
+    /// first word: on MariaDB, an INSERT can return rows.
     ///
     /// If `parameter` is `None`, send the statement as plain text, because some statements can't be prepared. Such a statement returns
     /// no rows.

@@ -71,12 +71,15 @@ if (url.startsWith("mysql")) {
     }
     await execute("DELETE FROM outbox");
 
-    // The last UPDATE would fail if the publish had started a snapshot.
+    // The other INSERT would wait if the publish blocked all publishers, and the last UPDATE would fail if it had started a snapshot.
     await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */");
     await execute("CREATE TABLE node_stock AS SELECT 0 AS sold");
     for (const duplicate of [false, true]) {
         await execute("BEGIN");
-        assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedupKey: "é🦀" })).duplicate, duplicate);
+        assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedupKey: "node" })).duplicate, duplicate);
+        await other.execute("BEGIN");
+        await other.execute("INSERT INTO outbox (id, topic, payload) VALUES (UNHEX(REPEAT('f', 32)), 'z', '{}')");
+        await other.execute("ROLLBACK");
         await other.execute("UPDATE node_stock SET sold = sold + 1");
         await execute("UPDATE node_stock SET sold = sold + 1");
         await execute("COMMIT");

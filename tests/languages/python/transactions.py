@@ -126,13 +126,17 @@ def with_a_duplicate_on_mysql() -> None:
 
 
 def with_snapshot_isolation_on_mariadb() -> None:
-    """The last UPDATE would fail if the publish had started a snapshot."""
+    """The other INSERT would wait if the publish blocked all publishers, and the last UPDATE would fail if it had started a snapshot."""
     _, execute_other = connect()
+    execute_other("SET innodb_lock_wait_timeout = 1")
     execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */")
     execute("CREATE TABLE python_stock AS SELECT 0 AS sold")
     for duplicate in False, True:
         execute("BEGIN")
-        assert ledger_posted.publish(plain, message(KEPT), dedup_key="é🦀").duplicate == duplicate
+        assert ledger_posted.publish(plain, message(KEPT), dedup_key="python").duplicate == duplicate
+        execute_other("BEGIN")
+        execute_other("INSERT INTO outbox (id, topic, payload) VALUES (UNHEX(REPEAT('f', 32)), 'z', '{}')")
+        execute_other("ROLLBACK")
         execute_other("UPDATE python_stock SET sold = sold + 1")
         execute("UPDATE python_stock SET sold = sold + 1")
         execute("COMMIT")

@@ -6,9 +6,8 @@
 //!
 //! At REPEATABLE READ, a read without a lock starts the transaction's snapshot. With `innodb_snapshot_isolation`, MariaDB then fails the
 //! transaction as soon as it locks a row that has changed since, including a row of the application. An application that never read
-//! anything would get errors only because it uses a dedup key. So there the lookup finds nothing, and the statement that checks the
-//! INSERT's outcome locks. A new key still blocks no other publisher. The price is that a taken key locks gaps, which READ COMMITTED
-//! avoids.
+//! anything would get errors only because it uses a dedup key. So there the lookup finds nothing, and the INSERT itself returns
+//! the row that has the key. The price is that a taken key locks the gap before it, which READ COMMITTED avoids.
 
 use serde_json::{Value, json};
 

@@ -182,17 +182,24 @@ impl Writer for Inserts<'_, '_> {
             }
         }
         let insert = statements.insert.of(self.on.dialect);
-        let written = self.run(insert, &rows).await?;
         if self.on.dialect != Dialect::Mysql {
-            return Ok(written);
+            return self.run(insert, &rows).await;
         }
-        // MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed.
+        // The new rows are recognized by a temporary token, which is then removed.
+        let returned = self.on.ask(PUBLISHING, insert, Some(&rows)).await?;
         let carry = |ids: &mut dyn Iterator<Item = Uuid>| {
             let rows = ids.map(|id| json!([id.simple().to_string(), token.simple().to_string()]));
             Value::from_iter(rows).to_string()
         };
-        let asked = carry(&mut chunk.iter().map(|row| row.id));
-        let written = self.run(&statements.written, &asked).await?;
+        let mut written = HashSet::new();
+        for row in &returned {
+            let (id, carried): (Uuid, Option<Uuid>) = read(row)?;
+            written.extend((carried == Some(token)).then_some(id));
+        }
+        if returned.is_empty() {
+            let asked = carry(&mut chunk.iter().map(|row| row.id));
+            written = self.run(&statements.written, &asked).await?;
+        }
         if !written.is_empty() {
             let listed = carry(&mut written.iter().copied());
             self.run(&statements.untoken, &listed).await?;

@@ -11,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use serde_json::json;
-use sqlx::{MySqlConnection, Row as _};
+use sqlx::{MySqlConnection, Row as _, mysql::MySqlRow};
 use uuid::Uuid;
 
 use super::{
@@ -187,7 +187,9 @@ impl Inserts<'_> {
         Ok(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
-    async fn fits(&mut self, row: &Envelope) -> Result<(), Error> {
+    /// Checks the size of a single row. A larger chunk was cut to fit.
+    async fn fits(&mut self, chunk: &[&Envelope]) -> Result<(), Error> {
+        let [row] = chunk else { return Ok(()) };
         let bytes = row.bytes();
         if bytes < SMALL {
             return Ok(());
@@ -295,18 +297,28 @@ impl Inserts<'_> {
     }
 
     /// Returns the ids of the chunk's rows that were inserted. They are identified by their temporary token, which is then removed.
+    /// `returned` is the answer to the INSERT, which is empty on MySQL.
     async fn written(
         &mut self,
         token: Uuid,
         chunk: &[&Envelope],
+        returned: &[MySqlRow],
     ) -> Result<HashSet<Uuid>, sqlx::Error> {
         let statements = &self.outbox.mysql().publish;
-        let rows = super::query(&statements.written)
-            .bind(ids_json(chunk.iter().map(|row| row.id)))
-            .bind(token)
-            .fetch_all(&mut *self.connection)
-            .await?;
-        let written: HashSet<Uuid> = rows.iter().map(|row| row.id(0)).collect::<Result<_, _>>()?;
+        let mut written = HashSet::new();
+        for row in returned {
+            if row.maybe_id(1)? == Some(token) {
+                written.insert(row.id(0)?);
+            }
+        }
+        if returned.is_empty() {
+            let rows = super::query(&statements.written)
+                .bind(ids_json(chunk.iter().map(|row| row.id)))
+                .bind(token)
+                .fetch_all(&mut *self.connection)
+                .await?;
+            written = rows.iter().map(|row| row.id(0)).collect::<Result<_, _>>()?;
+        }
         if !written.is_empty() {
             super::query(&statements.untoken)
                 .bind(ids_json(written.iter().copied()))
@@ -315,21 +327,6 @@ impl Inserts<'_> {
                 .await?;
         }
         Ok(written)
-    }
-
-    async fn write(
-        &mut self,
-        chunk: &[&Envelope],
-        one: &Arc<str>,
-        many: &Arc<str>,
-        token: Option<Uuid>,
-    ) -> Result<u64, Error> {
-        if let [row] = chunk {
-            self.fits(row).await?;
-        }
-        let query = Self::bound(chunk, one, many, token);
-        let written = query.execute(&mut *self.connection).await;
-        Ok(written.context(PUBLISHING)?.rows_affected())
     }
 }
 
@@ -358,9 +355,12 @@ impl Writer for Inserts<'_> {
         }
         let statements = &self.outbox.mysql().publish;
         let token = Uuid::new_v4();
-        self.write(&chunk, &statements.one, &statements.many, Some(token))
-            .await?;
-        self.written(token, &chunk).await.context(PUBLISHING)
+        self.fits(&chunk).await?;
+        let insert = Self::bound(&chunk, &statements.one, &statements.many, Some(token));
+        let returned = insert.fetch_all(&mut *self.connection).await;
+        let returned = returned.context(PUBLISHING)?;
+        let written = self.written(token, &chunk, &returned).await;
+        written.context(PUBLISHING)
     }
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
@@ -373,9 +373,10 @@ impl Writer for Inserts<'_> {
         }
         self.verify_transaction().await?;
         let statements = &self.outbox.mysql().publish;
-        let one = &statements.one_fresh;
-        let many = &statements.many_fresh;
-        let written = self.write(chunk, one, many, None).await?;
+        self.fits(chunk).await?;
+        let insert = Self::bound(chunk, &statements.one_fresh, &statements.many_fresh, None);
+        let done = insert.execute(&mut *self.connection).await;
+        let written = done.context(PUBLISHING)?.rows_affected();
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 

@@ -68,20 +68,23 @@ async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
     db.publish(&keyed).await;
     let connect = || MysqlConnection::establish(&db.url()).expect("connects");
     let (mut first, mut second) = (connect(), connect());
-    first
-        .batch_execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
-        .expect("is set");
     second
         .batch_execute("SET innodb_lock_wait_timeout = 1")
         .expect("is set");
-    first
-        .transaction(|first| {
-            assert!(keyed.publish_sync(first)?.is_duplicate());
-            second.transaction(|second| {
-                Ok::<_, Box<dyn std::error::Error>>(task.publish_sync(second)?)
+    for setting in ["OFF", "ON"] {
+        let set = format!("SET autocommit = 1 /*M! , innodb_snapshot_isolation = {setting} */");
+        first.batch_execute(&set).expect("is set");
+        first
+            .transaction(|first| {
+                assert!(keyed.publish_sync(first)?.is_duplicate());
+                second.transaction(|second| {
+                    Ok::<_, Box<dyn std::error::Error>>(task.publish_sync(second)?)
+                })
             })
-        })
-        .expect("does not wait");
+            .expect("does not wait");
+        // With snapshot isolation, a taken key locks the gap before it, which this key bounds.
+        db.publish(&task.publication().dedup_key("a")).await;
+    }
     db.remove().await;
 }
 

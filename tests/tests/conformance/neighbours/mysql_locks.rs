@@ -13,15 +13,15 @@ use outbox_tests::{
 };
 use sqlx::AssertSqlSafe;
 
-use super::with_advised_isolation;
 use crate::support::{drained, rows_at};
 
 on_every_database! {
     snapshots: [
         a_new_key_blocks_no_other_publisher,
-        a_duplicate_blocks_other_publishers_only_with_snapshot_isolation,
-        a_new_key_that_is_repeated_blocks_others_only_with_snapshot_isolation,
-        changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolation,
+        a_duplicate_blocks_no_other_publisher,
+        a_new_key_that_is_repeated_blocks_no_other_publisher,
+        changing_a_message_by_its_key_blocks_no_other_publisher,
+        a_taken_key_locks_the_gap_before_it_only_with_snapshot_isolation,
         a_duplicate_does_not_deadlock_with_a_plain_publisher,
         relays_skip_the_message_that_a_duplicate_has_found,
         a_duplicate_that_waits_for_the_first_publisher_then_sees_its_changes,
@@ -33,9 +33,11 @@ on_every_database! {
 
 const LEVELS: [&str; 2] = ["REPEATABLE READ", "READ COMMITTED"];
 
-/// Whether a key that is already taken blocks other publishers. With snapshot isolation, the publisher cannot look it up first.
-async fn taken_key_blocks(db: &Db, level: &str) -> bool {
-    level == LEVELS[0] && db.has_snapshot_isolation().await
+/// With snapshot isolation, a taken key locks the gap before it. Without a lower key, messages that have no key would go there.
+async fn commit_a_lower_key(db: &Db) {
+    if db.has_snapshot_isolation().await {
+        commit_key(db, "0").await;
+    }
 }
 
 async fn begin_at(db: &Db, level: &str) -> Tx {
@@ -49,18 +51,22 @@ async fn begin_at(db: &Db, level: &str) -> Tx {
 
 /// Whether a publisher without a key would have to wait, in the topic of the tasks or in one before or after it.
 async fn blocks_others(db: &Db) -> bool {
+    blocks(db, &["a", "lab.task", "z"]).await
+}
+
+async fn blocks(db: &Db, topics: &[&str]) -> bool {
     let Db::Mysql(inner) = db else {
         unreachable!("this test is for MySQL")
     };
     let mut session = inner.pool.acquire().await.expect("connects").detach();
     // As with UUIDv7, the ids are higher than all others.
-    let rows = ["a", "lab.task", "z"].map(|topic| {
+    let rows = topics.iter().map(|topic| {
         let id = db.uuid(uuid::Uuid::now_v7());
         format!("({id}, '{topic}', '{{}}')")
     });
     let sql = format!(
         "SET innodb_lock_wait_timeout = 1; BEGIN; INSERT INTO outbox (id, topic, payload) VALUES {}; ROLLBACK",
-        rows.join(", ")
+        Vec::from_iter(rows).join(", ")
     );
     match sqlx::raw_sql(AssertSqlSafe(sql))
         .execute(&mut session)
@@ -95,18 +101,19 @@ async fn a_new_key_blocks_no_other_publisher(db: Db) {
     }
 }
 
-async fn a_duplicate_blocks_other_publishers_only_with_snapshot_isolation(db: Db) {
+async fn a_duplicate_blocks_no_other_publisher(db: Db) {
+    commit_a_lower_key(&db).await;
     commit_key(&db, "ké🦀").await;
     for level in LEVELS {
         let mut tx = begin_at(&db, level).await;
         assert_ne!(publish(&db, "ké🦀", &mut tx).await, Fate::New);
-        let blocks = taken_key_blocks(&db, level).await;
-        assert_eq!(blocks_others(&db).await, blocks, "{level}");
+        assert!(!blocks_others(&db).await, "{level}");
         tx.commit().await;
     }
 }
 
-async fn a_new_key_that_is_repeated_blocks_others_only_with_snapshot_isolation(db: Db) {
+async fn a_new_key_that_is_repeated_blocks_no_other_publisher(db: Db) {
+    commit_a_lower_key(&db).await;
     let task = Task::named("keyed");
     for (level, key) in LEVELS.into_iter().zip(["b", "a"]) {
         let mut tx = begin_at(&db, level).await;
@@ -115,13 +122,13 @@ async fn a_new_key_that_is_repeated_blocks_others_only_with_snapshot_isolation(d
         let published = published.expect("publishes");
         assert!(!published[0].is_duplicate());
         assert!(published[1..].iter().all(|it| it.is_duplicate()));
-        let blocks = taken_key_blocks(&db, level).await;
-        assert_eq!(blocks_others(&db).await, blocks, "{level}");
+        assert!(!blocks_others(&db).await, "{level}");
         tx.commit().await;
     }
 }
 
-async fn changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolation(db: Db) {
+async fn changing_a_message_by_its_key_blocks_no_other_publisher(db: Db) {
+    commit_a_lower_key(&db).await;
     let (outbox, task) = (db.outbox(), Task::named("newer"));
     commit_key(&db, "key").await;
     let by_key = || MessageRef::dedup_key::<Task>("key");
@@ -132,14 +139,25 @@ async fn changing_a_message_by_its_key_blocks_others_only_with_snapshot_isolatio
             replaced,
             Ok(outbox::publish::Replacement::Replaced { .. })
         ));
-        let blocks = taken_key_blocks(&db, level).await;
-        assert_eq!(blocks_others(&db).await, blocks, "replacing at {level}");
+        assert!(!blocks_others(&db).await, "replacing at {level}");
         let moved = outbox.reschedule(by_key(), HARDLY_EVER, &mut tx).await;
         assert_eq!(moved.expect("reschedules"), Rescheduling::Rescheduled);
         let cancelled = outbox.cancel(by_key(), &mut tx).await;
         assert_eq!(cancelled.expect("cancels"), Cancellation::Cancelled);
-        assert_eq!(blocks_others(&db).await, blocks, "cancelling at {level}");
+        assert!(!blocks_others(&db).await, "cancelling at {level}");
         tx.rollback().await;
+    }
+}
+
+async fn a_taken_key_locks_the_gap_before_it_only_with_snapshot_isolation(db: Db) {
+    commit_key(&db, "lowest").await;
+    for level in LEVELS {
+        let mut tx = begin_at(&db, level).await;
+        assert_ne!(publish(&db, "lowest", &mut tx).await, Fate::New);
+        let locks_gap = level == LEVELS[0] && db.has_snapshot_isolation().await;
+        assert_eq!(blocks(&db, &["lab.task"]).await, locks_gap, "{level}");
+        assert!(!blocks(&db, &["z"]).await, "{level}");
+        tx.commit().await;
     }
 }
 
@@ -149,8 +167,8 @@ async fn a_duplicate_does_not_deadlock_with_a_plain_publisher(db: Db) {
         "CREATE TABLE accounts (id INT PRIMARY KEY, cents INT); INSERT INTO accounts VALUES (1, 0)",
     )
     .await;
+    commit_a_lower_key(&db).await;
     commit_key(&db, "key").await;
-    let db = with_advised_isolation(db).await;
     let (mut keyed, mut plain) = (db.begin().await, db.begin().await);
     publish(&db, "key", &mut keyed).await;
     plain.execute(PAY).await;
@@ -162,7 +180,7 @@ async fn a_duplicate_does_not_deadlock_with_a_plain_publisher(db: Db) {
     };
     within(LONG, async { tokio::join!(keyed.execute(PAY), publishes) }).await;
     keyed.commit().await;
-    assert_eq!(db.count("1 = 1").await, 2);
+    assert_eq!(db.count("dedup_key IS NULL OR dedup_key = 'key'").await, 2);
 }
 
 async fn relays_skip_the_message_that_a_duplicate_has_found(db: Db) {

@@ -2,6 +2,9 @@
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token, lane, sealed, share, expires_after_ms, on_expiry,
 -- late_replacements, dedup_window_ms], ...]`. The clock does not advance during a statement, so the rows are spaced one
 -- microsecond apart to keep their order.
+--
+-- The token distinguishes the inserted rows from existing rows that conflicted with them. MariaDB returns `[id, token]` of the one or the
+-- other for each message.
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, fencing_token, lane, sealed, share,
         expires_from, expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
@@ -26,11 +29,13 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_lane SMALLINT PATH '$[10]', m_sealed INT PATH '$[11]', m_share SMALLINT PATH '$[12]', m_after BIGINT PATH '$[13]',
     m_on_expiry VARCHAR(16) PATH '$[14]', m_late INT PATH '$[15]', m_window BIGINT PATH '$[16]')) AS message
 ORDER BY message.n
-ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
+ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts
+/*M! RETURNING CAST(JSON_ARRAY(LOWER(HEX(id)), LOWER(HEX(fencing_token))) AS CHAR) AS answer */;
 
 -- name: written
--- Binds `[[id, token], ...]`. The token distinguishes the inserted rows from existing rows that conflicted with them. With snapshot
--- isolation, the read locks, so that it starts no snapshot. See `dedup_keys.rs`.
+-- Binds `[[id, token], ...]`. Finds the inserted rows if `insert` has returned nothing: on MySQL, or with a driver that drops the rows of
+-- an INSERT. With snapshot isolation, the read locks, so that it starts no snapshot. For a duplicate, whose id is missing, it then locks
+-- the end of the primary key, where all publishers insert.
 SELECT LOWER(HEX(UNHEX(listed.id))) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
 WHERE UNHEX(listed.fencing_token) = IF({{has_snapshot_isolation}},

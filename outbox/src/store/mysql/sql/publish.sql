@@ -1,6 +1,9 @@
 -- name: one
 -- A delay counts from this statement. A due time in the past becomes the current time. The no-op update leaves a conflicting row
 -- unchanged. INSERT IGNORE would do that too, but it would also hide errors in the new row.
+--
+-- The affected-row count does not distinguish inserted rows from conflicting ones. So inserted rows carry a temporary token, which
+-- `untoken` removes. MariaDB returns the inserted or the conflicting row for each message.
 INSERT INTO `outbox`
     (id, topic, lane, version, sealed, share, `key`, payload, headers, expires_after_ms, on_expiry, late_replacements,
         available_at, expires_from, dedup_key, fencing_token, dedup_window_ms, state, settled_at)
@@ -8,7 +11,8 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?,
     IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))),
     IF(expires_after_ms IS NULL, NULL, available_at), ?, ?, ?, <<state>>)
-ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
+ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts
+/*M! RETURNING id, fencing_token */;
 
 -- name: many
 -- The clock does not advance within a statement, so the rows get times one microsecond apart to preserve their order.
@@ -36,7 +40,8 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_lane INT PATH '$[9]', m_sealed INT PATH '$[10]', m_share INT PATH '$[11]', m_expires_after BIGINT PATH '$[12]',
     m_on_expiry VARCHAR(16) PATH '$[13]', m_late_replacements INT PATH '$[14]', m_window BIGINT PATH '$[15]')) AS message
 ORDER BY message.n
-ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
+ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts
+/*M! RETURNING id, fencing_token */;
 
 -- name: one_fresh
 INSERT INTO `outbox`
@@ -83,12 +88,9 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
 ORDER BY message.n;
 
 -- name: written
--- The affected-row count does not distinguish inserted rows from conflicting ones. So inserted rows carry a temporary token, which
--- `untoken` removes. With snapshot isolation, the read locks, so that it starts no snapshot. See `by_text/dedup_keys.rs`.
-SELECT UNHEX(listed.id) FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
-WHERE ? = IF({{has_snapshot_isolation}},
-    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id) LOCK IN SHARE MODE),
-    (SELECT o.fencing_token FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = UNHEX(listed.id)));
+-- Finds the inserted rows on MySQL, which has no RETURNING.
+SELECT o.id FROM {{rows_by_id(?, listed)}}
+WHERE o.fencing_token = ?;
 
 -- name: untoken
 UPDATE {{rows_by_id(?, listed)}}
