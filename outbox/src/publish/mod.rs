@@ -225,8 +225,8 @@ impl Outbox {
     /// * [`Error::is_invalid`] if the message fails its validation rules, contains infinity or NaN (which JSON can't represent), or
     ///   nests arrays and objects more than 127 levels deep (100 on MySQL, 31 on MariaDB before 12.2).
     /// * [`Error::is_too_large`] if the payload or the headers exceed a size limit.
-    /// * [`Error::is_config`] if an option is invalid, such as a delay of more than 100 years, or if the message's type is
-    ///   [`sealed`](crate::docs::sealing) and the outbox has no seal.
+    /// * [`Error::is_config`] if an option is invalid, such as a delay of more than 100 years, if [`Publication::to`] names another
+    ///   table or seal, or if the message's type is [`sealed`](crate::docs::sealing) and the outbox has no seal.
     ///
     /// After these errors, you must roll the transaction back:
     ///
@@ -241,13 +241,16 @@ impl Outbox {
         message: &P,
         tx: &'t mut T,
     ) -> Publishing<'t, Published> {
-        message.publication().to(self).publish(tx)
+        match message.publication().bound_for(self) {
+            Ok(publication) => publication.to(self).publish(tx),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
     }
 
     /// Writes many messages, with one statement per chunk. The results are in the same order as `messages`.
     ///
     /// You can pass events, messages of one type, or publications with different types and options, by value or by reference. All of
-    /// them go to this outbox, even if [`Publication::to`] names another.
+    /// them go to this outbox, so the call fails if [`Publication::to`] names another table or seal.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -273,7 +276,7 @@ impl Outbox {
     ) -> Publishing<'t, Vec<Published>> {
         let envelopes = messages
             .into_iter()
-            .map(|message| message.publication().envelope(self))
+            .map(|message| message.publication().bound_for(self)?.envelope(self))
             .collect::<Result<Vec<_>, _>>();
         write(self.clone(), envelopes, tx.enlist())
     }

@@ -351,6 +351,28 @@ impl<'m> Publication<'m> {
         })
     }
 
+    /// Checks that [`to`](Self::to) does not contradict the outbox whose method is publishing the message.
+    pub(super) fn bound_for(self, outbox: &Outbox) -> Result<Self, Error> {
+        let Some(named) = self.outbox.as_ref().map(Outbox::settings) else {
+            return Ok(self);
+        };
+        let used = outbox.settings();
+        let difference = if !named.table.is_same_as(&used.table) {
+            format!("the table `{}` instead of `{}`", named.table, used.table)
+        } else if named.has_seal_of(used) {
+            return Ok(self);
+        } else if named.seal.is_some() {
+            "an outbox whose seal this one does not have".to_owned()
+        } else {
+            "an outbox without this one's seal".to_owned()
+        };
+        Err(Error::config(format!(
+            "the `to` of a publication of `{}` names {difference}; call `publish` or `publish_all` on the outbox that it names, or \
+             remove `.to(..)`",
+            self.message.get().topic()
+        )))
+    }
+
     /// Builds the envelope for this outbox, and seals it if the outbox has a seal.
     pub(super) fn envelope(self, outbox: &Outbox) -> Result<Envelope, Error> {
         self.unsealed(outbox)?.sealed(outbox)

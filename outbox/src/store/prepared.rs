@@ -37,14 +37,8 @@ impl Settings {
             strict,
             captured,
             environment,
-            seal,
+            seal: _,
         } = self;
-        let has_same_seal = match (seal, &other.seal) {
-            (Some(seal), Some(other)) => {
-                seal.opens_payloads_of(other) && other.opens_payloads_of(seal)
-            }
-            (seal, other) => seal.is_none() && other.is_none(),
-        };
         let compared = [
             ("table", *table == other.table),
             ("max_payload", *max_payload == other.max_payload),
@@ -58,11 +52,21 @@ impl Settings {
             ("wake", *wake == other.wake),
             ("strict", *strict == other.strict),
             ("environment", *environment == other.environment),
-            ("seal", has_same_seal),
+            ("seal", self.has_seal_of(other)),
         ];
         compared
             .into_iter()
             .find_map(|(name, is_equal)| (!is_equal).then_some(name))
+    }
+
+    /// Whether neither has a seal, or each seal opens the other's payloads.
+    pub(crate) fn has_seal_of(&self, other: &Self) -> bool {
+        match (&self.seal, &other.seal) {
+            (Some(seal), Some(other)) => {
+                seal.opens_payloads_of(other) && other.opens_payloads_of(seal)
+            }
+            (seal, other) => seal.is_none() && other.is_none(),
+        }
     }
 }
 

@@ -71,6 +71,15 @@ impl Table {
         &self.name
     }
 
+    /// Whether both name one table. The default schemas of Postgres and SQLite may be left out.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.name() == other.name()
+            && match (self.schema(), other.schema()) {
+                (None, Some(schema)) | (Some(schema), None) => matches!(schema, "public" | "main"),
+                (schema, other) => schema == other,
+            }
+    }
+
     /// Rewrites SQL that was written for the default names. Within double quotes, the default schema is replaced by this table's
     /// schema, and the prefix `outbox` by this table's name.
     ///

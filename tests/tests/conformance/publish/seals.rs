@@ -25,6 +25,7 @@ on_every_database! {
         a_payload_that_the_cipher_rejects_is_dead_lettered,
         a_correction_is_sealed_or_refused,
         a_sealed_message_is_not_replaced_by_a_clear_one,
+        a_publication_for_another_table_or_seal_is_refused,
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
     ],
@@ -203,6 +204,37 @@ async fn a_sealed_message_is_not_replaced_by_a_clear_one(db: Db) {
     }
 }
 
+async fn a_publication_for_another_table_or_seal_is_refused(db: Db) {
+    let (clear, sealing) = (db.outbox(), Keys::named("2026").outbox(&db));
+    let other_keys = Keys::named("2025").outbox(&db);
+    let elsewhere = db.outbox_builder().table("elsewhere").build();
+    let elsewhere = elsewhere.expect("builds");
+    let (task, mut tx) = (Task::named("secret"), db.begin().await);
+    for (used, named, says) in [
+        (&clear, &sealing, "whose seal this one does not have"),
+        (&other_keys, &sealing, "whose seal this one does not have"),
+        (&sealing, &clear, "without this one's seal"),
+        (&clear, &elsewhere, "`elsewhere` instead of `outbox`"),
+    ] {
+        let publication = task.publication().to(named);
+        let batch = [task.publication(), publication.clone()];
+        for refused in [
+            used.publish_all(batch, &mut tx).await.map(drop),
+            used.publish(&publication, &mut tx).await.map(drop),
+        ] {
+            let error = refused.expect_err(says);
+            assert!(error.is_config(), "{error}");
+            assert!(error.to_string().contains(says), "{error}");
+        }
+    }
+    // Another value with the same table and keys is no contradiction.
+    let same = task.publication().to(&Keys::named("2026").outbox(&db));
+    sealing.publish(&same, &mut tx).await.expect("publishes");
+    tx.commit().await;
+    assert_eq!(db.count("1 = 1").await, 1);
+    assert_sealed(&db).await;
+}
+
 async fn a_correction_is_sealed_or_refused(db: Db) {
     let outbox = Keys::named("2026").outbox(&db);
     let (task, step) = (Task::named("secret"), step("secret"));
@@ -353,7 +385,7 @@ async fn a_sealed_type_is_never_stored_unencrypted(db: Db) {
     let (clear, sealing) = (db.outbox(), Keys::named("2026").outbox(&db));
     let (task, mut tx) = (Task::named("task"), db.begin().await);
     for message in messages {
-        let batch = [task.publication(), message.publication().to(&sealing)];
+        let batch = [task.publication(), message.publication()];
         let replacing = message.publication().dedup_key("key").to(&clear);
         let errors = [
             clear.publish(message, &mut tx).await.map(drop),
