@@ -37,8 +37,7 @@ pub(crate) async fn place_order(app: &App, order_id: i64, cents: i64) -> anyhow:
         .publication()
         .to(&app.outbox)
         .delay(PAYMENT_TIMEOUT)
-        .dedup_key(order_id.to_string())
-        .publish(&mut tx)
+        .replace(order_id.to_string(), &mut tx)
         .await?;
     tx.commit().await?;
     Ok(())

@@ -47,13 +47,13 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id);
 
 -- name: seen_by_key
-SELECT LOWER(HEX(o.id)) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(o.dedup_key USING utf8mb4), o.state, o.subscriber, LOWER(HEX(o.message_id)),
+    o.copies) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]',
-    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', with_copies INT PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
     ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
-    AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
-    AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.dedup_key = CAST(asked.dedup_key AS BINARY) AND (o.subscriber = '' OR asked.with_copies)
 WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE'
     AND NOT (/*M! @@tx_isolation = 'REPEATABLE-READ' AND */ (FALSE /*M!101108 OR @@innodb_snapshot_isolation */ /*M!110000 .key_buffer_size */ /*M!110402 OR @@innodb_snapshot_isolation */));
 

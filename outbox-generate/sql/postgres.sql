@@ -13,6 +13,10 @@ FROM (
         GREATEST(clock_timestamp(), timestamptz 'epoch' + (row->>7)::bigint * interval '1 microsecond')) AS due
     FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS message (row, n)) AS message
 WHERE (SELECT copy.id FROM "public"."outbox" AS copy WHERE copy.message_id = (row->>0)::uuid LIMIT 1) IS NULL
+    AND (row->>16 IS NULL OR (
+        SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+        FROM "public"."outbox" AS held
+        WHERE held.topic = (row->>1) COLLATE "C" AND held.dedup_key = (row->>8) COLLATE "C" AND held.subscriber > '') IS NOT TRUE)
 ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
 
 -- name: receive

@@ -10,6 +10,9 @@ FROM (SELECT key AS n, value, ifnull(CAST(round((julianday('now') - 2440587.5) *
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) AS due
     FROM json_each(?1))
 WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = value->>0)
+    AND (value->>16 IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+        FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
+        WHERE held.topic = value->>1 AND held.dedup_key = value->>8 AND held.subscriber > '') IS NOT 1)
 ORDER BY n
 ON CONFLICT DO NOTHING
 RETURNING id AS answer;

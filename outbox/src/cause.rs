@@ -1,9 +1,12 @@
 //! Cause and correlation: the headers that link a message to the one whose handler published it.
 //!
 //! A handler publishes on a plain transaction of any driver, which cannot carry the link. So the link is kept with the handler's
-//! future instead, from the moment at which the handler settles its message in a transaction.
+//! future instead, from the moment at which the handler settles its message in a transaction. The ids of the handler's messages are
+//! kept there from its start, so that a publish can tell that it duplicates one of them.
 
 use std::{cell::Cell, collections::BTreeMap};
+
+use uuid::Uuid;
 
 /// The header with the id of the message whose handler published this one.
 pub(crate) const CAUSATION_ID: &str = "outbox-causation-id";
@@ -22,13 +25,40 @@ pub(crate) struct Cause {
     pub(crate) correlation_id: String,
 }
 
-tokio::task_local! {
-    static CURRENT: Cell<Option<Box<Cause>>>;
+/// The published ids of the messages that a handler was called with.
+enum Handled {
+    One(Uuid),
+    Batch(Vec<Uuid>),
 }
 
-/// Runs a handler's future, in which [`set`] can then be called.
-pub(crate) fn scope<F: Future>(handler: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(Cell::new(None), handler)
+tokio::task_local! {
+    static CURRENT: Cell<Option<Box<Cause>>>;
+    static HANDLED: Handled;
+}
+
+/// Runs the future of the handler of this message, in which [`set`] can then be called.
+pub(crate) fn scope<F: Future>(message: Uuid, handler: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(
+        Cell::new(None),
+        HANDLED.scope(Handled::One(message), handler),
+    )
+}
+
+/// Runs the future of a call with these messages. A batch is not the cause of what the call publishes.
+pub(crate) fn batch_scope<F: Future>(
+    messages: Vec<Uuid>,
+    call: F,
+) -> impl Future<Output = F::Output> {
+    HANDLED.scope(Handled::Batch(messages), call)
+}
+
+/// Whether the running handler was called with the message that has this published id.
+pub(crate) fn is_handled(message: Uuid) -> bool {
+    let is_handled = HANDLED.try_with(|handled| match handled {
+        Handled::One(id) => *id == message,
+        Handled::Batch(ids) => ids.contains(&message),
+    });
+    is_handled.unwrap_or(false)
 }
 
 /// Makes this the cause of all messages that the running handler publishes from now on. Does nothing outside a [`scope`].

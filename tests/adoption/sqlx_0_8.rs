@@ -1,5 +1,7 @@
 //! A service on sqlx 0.8 and SQLite. Its first argument selects what it does, and `DATABASE_URL` names the file.
 
+use std::time::Duration;
+
 use outbox::{Delivery, HandlerError, Outbox, Relay, State};
 use sqlx::{
     SqlitePool,
@@ -69,7 +71,11 @@ async fn import(pool: &SqlitePool, pragma: Option<String>) -> Result {
     let mut tx = sqlx::Connection::begin_with(&mut *connection, "BEGIN IMMEDIATE").await?;
     let order = order(&"x".repeat(250));
     for call in 0..20 {
-        let keyed = |number| order.publication().dedup_key(format!("{number} {call}"));
+        let keyed = |number| {
+            order
+                .publication()
+                .dedup_key(format!("{number} {call}"), Duration::ZERO)
+        };
         Outbox::default()
             .publish_all((0..100).map(keyed), &mut tx)
             .await?;

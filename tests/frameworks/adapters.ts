@@ -21,7 +21,7 @@ const [message, inbox] = [{ account: 2n ** 64n - 1n, by: "é🦀 '\"\\ ? $1 :nam
 
 async function work(tx: OutboxDriver): Promise<void> {
     for (const isRepeat of [false, true]) {
-        assert.equal((await ledgerPosted.publish(tx, message, { dedupKey: "once" })).duplicate, isRepeat);
+        assert.equal((await ledgerPosted.publish(tx, message, { dedup: { key: "once", periodMs: 0 } })).duplicate, isRepeat);
         assert.equal(await inbox.receive(tx, "id"), !isRepeat);
         assert.equal(await inbox.receiveNewer(tx, "key", "1"), !isRepeat);
     }

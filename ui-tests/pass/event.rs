@@ -69,7 +69,7 @@ enum Names<'outbox, 'message, Via: Publish, Tx: Publish, Messages: Publish> {
 async fn publish(event: OrderEvent, events: Vec<OrderEvent>, tx: &mut sqlx::PgTransaction<'_>) -> Result<(), outbox::Error> {
     event.publish(tx).await?;
     event.publish(&mut *tx).await?;
-    event.publication().dedup_key("once").publish(tx).await?;
+    event.publication().dedup_key("once", std::time::Duration::ZERO).publish(tx).await?;
     OrderEvent::publish_all(&events, tx).await?;
     let outbox = Outbox::default();
     outbox.publish(&event, tx).await?;

@@ -53,6 +53,11 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
     let outcome = in_transaction!(database, tx => database.outbox.cancel(message, &mut tx));
     let why = match outcome {
         Cancellation::Cancelled => return print("the message is cancelled"),
+        Cancellation::PartlyCancelled => {
+            return print(
+                "the waiting copies are cancelled; it was too late for at least one subscriber",
+            );
+        }
         Cancellation::Running => RUNNING,
         Cancellation::Delivered => DELIVERED,
         Cancellation::Dead => {

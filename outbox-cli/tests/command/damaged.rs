@@ -1,5 +1,7 @@
 //! Installations that a dump and a restore have damaged. The tests follow the printed advice.
 
+use std::time::Duration;
+
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
     recorder::{TASKS, Task},
@@ -21,7 +23,7 @@ async fn assert_works(db: &Db) {
     let task = Task::named("once");
     for is_duplicate in [false, true] {
         assert_eq!(
-            db.publish(&task.publication().dedup_key("key"))
+            db.publish(&task.publication().dedup_key("key", Duration::ZERO))
                 .await
                 .is_duplicate(),
             is_duplicate

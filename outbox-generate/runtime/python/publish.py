@@ -44,9 +44,10 @@ class PublishOptions(SharedOptions, total=False):
 
     #: A second message with the same id is skipped. The default is a new UUIDv7.
     id: uuid.UUID | str | None
-    #: A second message with the same topic and dedup key is skipped while the first one is in the table.
-    dedup_key: str | None
-    #: How long the id and the dedup key are remembered after the delivery.
+    #: A dedup key and its period. A second message with the same topic and key is skipped until the first one is delivered, and for at
+    #: least the period after that. The period also applies to `id`.
+    dedup: tuple[str, timedelta] | None
+    #: How long `id` is remembered after the delivery. Not with `dedup`.
     dedup_window: timedelta | None
 
 
@@ -159,16 +160,19 @@ class Prepared:
         size = len(payload.encode())
         _ensure(size <= _MAX_PAYLOAD, "", f"has {size} bytes, and the limit is {_MAX_PAYLOAD}; publish less, or raise --max-payload")
 
-        key, dedup_key, own_id = options.get("key"), options.get("dedup_key"), options.get("id")
+        key, own_id = options.get("key"), options.get("id")
         key = _key_of(contract.key, message) if key is None else key
         key = None if key is None else _storable(key, "key", _LONGEST_KEY)
-        self.dedup_key = None if dedup_key is None else _storable(dedup_key, "dedup_key", _LONGEST_KEY)
+        self.dedup_key, period = _dedup(options)
+        #: Whether the dedup key outlasts the delivery, so that subscribers' copies can hold it.
+        self.has_period = bool(period)
         _ensure(own_id is None or _canonical_uuid(str(own_id)) is not None, "id", "must be a UUID")
         self.id = None if own_id is None else uuid.UUID(str(own_id).lower())
         #: Whether the message can't be a duplicate.
-        self.is_fresh = own_id is None and dedup_key is None
+        self.is_fresh = own_id is None and self.dedup_key is None
         window = _milliseconds(options.get("dedup_window"), "dedup_window", 1)
-        _ensure(window is None or not self.is_fresh, "dedup_window", "needs `dedup_key` or `id`")
+        _ensure(window is None or period is None, "dedup_window", "can't be combined with `dedup`, whose period applies to `id`")
+        _ensure(window is None or own_id is not None, "dedup_window", "needs `id`")
 
         self._due = _due(options, contract.ordered)
         _ensure(key is not None or not contract.ordered, "key", "is required, because the topic is ordered")
@@ -176,10 +180,11 @@ class Prepared:
         on_expiry = None if expires is None else "delete" if contract.deletes else "dead"
         lane, share = _lane_of(key if contract.ordered else None), _lane_of(_key_of(contract.tenant, message))
         headers = _headers_of(options)
-        self.size = size + sum(len(text.encode()) for text in (headers, key, dedup_key) if text)
+        self.size = size + sum(len(text.encode()) for text in (headers, key, self.dedup_key) if text)
         self.topic = contract.topic
         self._contents = (contract.topic, contract.version, key, payload, headers)
-        self._delivery = (lane, 0, share, expires, on_expiry, None, window)
+        # The library marks a period of zero in the column `late_replacements`.
+        self._delivery = (lane, 0, share, expires, on_expiry, 0 if period == 0 else None, period or window)
 
     def row(self, row_id: str, token: str | None, dialect: str) -> list[object]:
         """The values of the INSERT. Times are rounded up to the database's unit."""
@@ -194,6 +199,16 @@ def _milliseconds(span: timedelta | None, name: str, least: int) -> int | None:
     is_valid = isinstance(span, timedelta) and least * _MILLISECOND <= span <= _LONGEST_TIME
     _ensure(is_valid, name, f"must be a timedelta between {least} ms and 100 years")
     return -(-span // _MILLISECOND)
+
+
+def _dedup(options: PublishOptions) -> tuple[str | None, int | None]:
+    """Returns the dedup key, and its period in milliseconds."""
+    dedup = options.get("dedup")
+    if dedup is None:
+        return None, None
+    is_pair = isinstance(dedup, tuple) and len(dedup) == 2 and isinstance(dedup[1], timedelta)
+    _ensure(is_pair, "dedup", "must be a tuple of a key and a timedelta")
+    return _storable(dedup[0], "dedup", _LONGEST_KEY), _milliseconds(dedup[1], "dedup", 0)
 
 
 def _due(options: PublishOptions, ordered: bool) -> tuple[timedelta | None, timedelta | None]:
@@ -316,13 +331,28 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
 
 
 def _taken_keys(link: _Link, messages: Iterable[Prepared]) -> _Steps[set[tuple[str, str]]]:
-    """Looks dedup keys up without a lock, and locks their rows by id. An INSERT that ran into a key would block other publishers."""
-    keys = [[message.topic, message.dedup_key, ""] for message in messages if message.dedup_key is not None]
+    """Looks dedup keys up without a lock, and locks their published rows by id. An INSERT that ran into a key would block others."""
+    keys = [[message.topic, message.dedup_key, int(message.has_period)] for message in messages if message.dedup_key is not None]
     if not keys:
         return set()
     # If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
     yield "SAVEPOINT outbox_dedup_keys", ()
     seen = yield from link.ask("seen_by_key", keys)
     yield "ROLLBACK TO SAVEPOINT outbox_dedup_keys", ()
-    locked = (yield from link.ask("lock_seen", seen)) if seen else []
-    return {(topic, key) for _, topic, key, _ in map(json.loads, locked) if key is not None}
+    published: list[str] = []
+    copies: dict[tuple[str, str], list[tuple[str, int | None]]] = {}
+    for row_id, topic, key, state, subscriber, _, subscribers in map(json.loads, set(seen)):
+        if subscriber:
+            copies.setdefault((topic, key), []).append((state, subscribers))
+        else:
+            published.append(row_id)
+    locked = (yield from link.ask("lock_seen", sorted(published))) if published else []
+    held = {key for key, rows in copies.items() if _hold_their_key(rows)}
+    return held | {(topic, key) for _, topic, key, _ in map(json.loads, locked) if key is not None}
+
+
+def _hold_their_key(copies: list[tuple[str, int | None]]) -> bool:
+    """Whether one of the copies was delivered, or every subscriber has one that is not dead."""
+    alive = [state for state, _ in copies if state != "dead"]
+    subscribers = [count for _, count in copies if count is not None]
+    return "delivered" in alive or (bool(subscribers) and len(alive) >= max(subscribers))

@@ -12,9 +12,12 @@ export interface PublishOptions {
     id?: string | undefined;
     /** Replaces the key that the message's key field gives. */
     key?: string | undefined;
-    /** A second message with the same topic and dedup key is skipped while the first one is in the table. */
-    dedupKey?: string | undefined;
-    /** How long the id and the dedup key are remembered after the delivery. */
+    /**
+     * A second message with the same topic and dedup key is skipped until the first one is delivered, and for at least `periodMs` after
+     * that. The period also applies to `id`.
+     */
+    dedup?: { key: string; periodMs: number } | undefined;
+    /** How long `id` is remembered after the delivery. Not with `dedup`. */
     dedupWindowMs?: number | undefined;
     /** How long until the message is due. Not for ordered topics. */
     delayMs?: number | undefined;
@@ -39,6 +42,8 @@ export interface Prepared {
     readonly id: string | undefined;
     readonly topic: string;
     readonly dedupKey: string | undefined;
+    /** Whether the dedup key outlasts the delivery, so that subscribers' copies can hold it. */
+    readonly hasPeriod: boolean;
     readonly bytes: number;
     /** The INSERT's values. Times are in the database's unit, of which a millisecond has `ticks`. */
     row(id: string, token: string | undefined, ticks: number): unknown[];
@@ -77,7 +82,7 @@ export class Topic<M> {
     async publishAll(
         tx: OutboxTransaction,
         messages: Iterable<M>,
-        options?: Omit<PublishOptions, "id" | "dedupKey" | "dedupWindowMs">,
+        options?: Omit<PublishOptions, "id" | "dedup" | "dedupWindowMs">,
     ): Promise<Published[]> {
         const prepared = Array.from(messages, (message) => this.prepare(message, options));
         ensure(prepared.every(isFresh), "options", "can't give several messages one id or dedup key; use `prepare` for each");
@@ -118,7 +123,7 @@ export class Topic<M> {
 const LONGEST_KEY = 1024;
 const LONGEST_HEADERS = 1024 * 1024;
 const LONGEST_MS = 100 * 365 * 24 * 60 * 60 * 1000;
-const OPTIONS = ["id", "key", "dedupKey", "dedupWindowMs", "delayMs", "at", "expiresInMs", "headers", "trace"];
+const OPTIONS = ["id", "key", "dedup", "dedupWindowMs", "delayMs", "at", "expiresInMs", "headers", "trace"];
 
 function prepare(contract: TopicContract, message: Json, options: PublishOptions): Prepared {
     for (const name of Object.keys(options)) ensure(OPTIONS.includes(name), name, `is not an option; use one of ${OPTIONS.join(", ")}`);
@@ -130,13 +135,16 @@ function prepare(contract: TopicContract, message: Json, options: PublishOptions
         `has ${String(size)} bytes, and the limit is ${String(MAX_PAYLOAD)}; publish less, or raise --max-payload`,
     );
 
-    const { key = keyOf(contract.key, message), dedupKey } = options;
+    const { key = keyOf(contract.key, message), dedup } = options;
     if (key !== undefined) storable(key, "key", LONGEST_KEY);
-    if (dedupKey !== undefined) storable(dedupKey, "dedupKey", LONGEST_KEY);
+    const period = duration(dedup?.periodMs, "dedup.periodMs", 0);
+    ensure(dedup === undefined || period !== undefined, "dedup", "must be `{ key, periodMs }`");
+    const dedupKey = dedup === undefined ? undefined : storable(dedup.key, "dedup.key", LONGEST_KEY);
     const id = options.id === undefined ? undefined : canonicalUuid(storable(options.id, "id", LONGEST_KEY));
     ensure(id !== undefined || options.id === undefined, "id", "must be a UUID");
-    const remembered = duration(options.dedupWindowMs, "dedupWindowMs", 1);
-    ensure(remembered === undefined || (id ?? dedupKey) !== undefined, "dedupWindowMs", "needs `dedupKey` or `id`");
+    const idWindow = duration(options.dedupWindowMs, "dedupWindowMs", 1);
+    ensure(idWindow === undefined || dedup === undefined, "dedupWindowMs", "can't be combined with `dedup`, whose period applies to `id`");
+    ensure(idWindow === undefined || id !== undefined, "dedupWindowMs", "needs `id`");
 
     const delay = duration(options.delayMs, "delayMs", 0) ?? 0;
     const at = options.at === undefined ? undefined : Math.max(0, options.at instanceof Date ? options.at.getTime() : NaN);
@@ -154,6 +162,7 @@ function prepare(contract: TopicContract, message: Json, options: PublishOptions
         id,
         topic: contract.topic,
         dedupKey,
+        hasPeriod: Boolean(period),
         bytes: size + Buffer.byteLength([headers, key, dedupKey].join("")),
         row: (rowId, token, ticks) => [
             rowId,
@@ -170,8 +179,9 @@ function prepare(contract: TopicContract, message: Json, options: PublishOptions
             share,
             expires,
             onExpiry,
-            null,
-            remembered,
+            // The library marks a period of zero in the column `late_replacements`.
+            period === 0 ? 0 : null,
+            period === 0 ? null : (period ?? idWindow),
         ],
     };
 }
@@ -310,16 +320,34 @@ async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>)
     return written.map((id) => canonicalUuid(id) ?? id);
 }
 
-/** Looks dedup keys up without a lock, and locks their rows by id. An INSERT that ran into a key would block other publishers. */
+type SeenRow = [id: string, topic: string, key: string, state: string, subscriber: string, message: unknown, copies: number | null];
+
+/** Looks dedup keys up without a lock, and locks their published rows by id. An INSERT that ran into a key would block other publishers. */
 async function takenKeys(driver: OutboxDriver, messages: Prepared[]): Promise<Set<string>> {
-    const keys = messages.filter(({ dedupKey }) => dedupKey !== undefined).map(({ topic, dedupKey }) => [topic, dedupKey, ""]);
+    const keyed = messages.filter(({ dedupKey }) => dedupKey !== undefined);
+    const keys = keyed.map(({ topic, dedupKey, hasPeriod }) => [topic, dedupKey, Number(hasPeriod)]);
     if (keys.length === 0) return new Set();
     // If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
     await driver.run("SAVEPOINT outbox_dedup_keys", []);
-    const seen = await ask(driver, "seen_by_key", keys);
+    const seen = new Set(await ask(driver, "seen_by_key", keys));
     await driver.run("ROLLBACK TO SAVEPOINT outbox_dedup_keys", []);
-    const locked = seen.length ? await ask(driver, "lock_seen", seen) : [];
-    return new Set(locked.map((row) => JSON.stringify((JSON.parse(row) as unknown[]).slice(1, 3))));
+    const published: string[] = [];
+    const taken = new Set<string>();
+    const alive = new Map<string, number>();
+    const subscribers = new Map<string, number>();
+    for (const row of seen) {
+        const [id, topic, dedupKey, state, subscriber, , copies] = JSON.parse(row) as SeenRow;
+        const key = JSON.stringify([topic, dedupKey]);
+        if (subscriber === "") published.push(id);
+        else if (state === "delivered") taken.add(key);
+        else if (state !== "dead") alive.set(key, (alive.get(key) ?? 0) + 1);
+        if (copies !== null) subscribers.set(key, Math.max(copies, subscribers.get(key) ?? 0));
+    }
+    // Copies hold a key if one of them was delivered, or if every subscriber has one that is not dead.
+    for (const [key, count] of alive) if (count >= (subscribers.get(key) ?? Infinity)) taken.add(key);
+    for (const row of published.length ? await ask(driver, "lock_seen", published) : [])
+        taken.add(JSON.stringify((JSON.parse(row) as unknown[]).slice(1, 3)));
+    return taken;
 }
 
 export { LONGEST_KEY };

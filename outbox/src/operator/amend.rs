@@ -18,7 +18,8 @@ use crate::{
 pub struct MessageRef(pub(super) Target);
 
 impl MessageRef {
-    /// Refers to the message of type `M` that was published with this [dedup key](crate::publish::Publication::dedup_key).
+    /// Refers to the message of type `M` that was published with this [dedup key](crate::publish::Publication::dedup_key),
+    /// or by [`replace`](crate::publish::Publication::replace) with this key.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -72,13 +73,14 @@ impl From<&Published> for MessageRef {
 }
 
 macro_rules! outcome {
-    ($(#[$doc:meta])* $name:ident { $(#[$done_doc:meta])* $done:ident }) => {
+    ($(#[$doc:meta])* $name:ident { $(#[$done_doc:meta])* $done:ident $(, $(#[$partly_doc:meta])* $partly:ident)? }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum $name {
             $(#[$done_doc])*
             $done,
+            $($(#[$partly_doc])* $partly,)?
             /// Too late: a relay has claimed the message, and its handler may be running. With subscribers, this also means that only
             /// some of the copies are still pending. No copy was changed.
             Running,
@@ -94,11 +96,12 @@ macro_rules! outcome {
             fn from(amended: Amended) -> Self {
                 match amended {
                     Amended::Done => Self::$done,
+                    $(Amended::Partly => Self::$partly,)?
                     Amended::Not(None) => Self::Gone,
                     Amended::Not(Some(MessageState::Dead)) => Self::Dead,
                     Amended::Not(Some(MessageState::Delivered)) => Self::Delivered,
                     // `amend` turns `Ordered` into an error before this conversion.
-                    Amended::Not(Some(_)) | Amended::Ordered => Self::Running,
+                    _ => Self::Running,
                 }
             }
         }
@@ -109,7 +112,10 @@ outcome! {
     /// The outcome of [`Outbox::cancel`].
     Cancellation {
         /// The message is cancelled: once the transaction commits, no relay will handle it.
-        Cancelled
+        Cancelled,
+        /// A cancel by a dedup key has deleted the subscribers' waiting copies, but was too late for at least one subscriber. If you need
+        /// all or none, roll the transaction back.
+        PartlyCancelled
     }
 }
 
@@ -127,8 +133,10 @@ impl Outbox {
     /// No relay can claim the message while the transaction is open, and a rollback leaves the message unchanged. If a relay is
     /// claiming the message at that moment, this call waits for the claim and then returns [`Cancellation::Running`].
     ///
-    /// If the message has been copied for [subscribers](crate::docs::subscribers), this call deletes all copies or none, even if you
-    /// pass the id of one copy. It returns [`Cancellation::Running`] if only some of the copies are still pending.
+    /// If the message has been copied for [subscribers](crate::docs::subscribers), a cancel by id deletes all copies or none, even if you
+    /// pass the id of one copy. It returns [`Cancellation::Running`] if only some of the copies are still pending. A cancel by a dedup
+    /// key deletes every waiting copy with that key, also of an earlier message, and then returns [`Cancellation::PartlyCancelled`]
+    /// instead.
     ///
     /// If the topic is [ordered](crate::docs::order), its deliveries may wait until the transaction ends, so keep it short.
     ///

@@ -57,6 +57,8 @@ pub(crate) struct Addressed {
     pub(crate) id: Option<Uuid>,
     pub(crate) key: Option<String>,
     pub(crate) dedup_key: Option<String>,
+    /// Zero without a dedup key, and for `replace`.
+    pub(crate) dedup_period: Duration,
     pub(crate) dedup_window: Option<Duration>,
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) due: Due,
@@ -94,7 +96,7 @@ impl Envelope {
         let dedup_window_ms = dedup_window_ms(&addressed)?;
         if addressed.headers.contains_key(REPLACES) {
             return Err(Error::config(format!(
-                "the header `{REPLACES}` is reserved for outbox; call `.replace(tx)` instead"
+                "the header `{REPLACES}` is reserved for outbox; call `.replace(key, tx)` instead"
             )));
         }
         // A handler that passes on `Delivery::headers` also passes on these two, which describe the message that it received.
@@ -199,24 +201,30 @@ fn expires<M: Message>(
     Ok(expires)
 }
 
-/// Returns the message's dedup window in milliseconds, if it has one.
+/// Returns for how many milliseconds the id and the dedup key are remembered after the delivery, if they are.
 fn dedup_window_ms(addressed: &Addressed) -> Result<Option<i64>, Error> {
-    let Some(window) = addressed.dedup_window else {
-        return Ok(None);
-    };
-    if addressed.id.is_none() && addressed.dedup_key.is_none() {
-        return Err(Error::config(
-            "a dedup window needs something to remember; add `.dedup_key(key)` or `.id(id)`",
-        ));
-    }
-    if addressed.replaces {
-        return Err(Error::config(
+    let window = match addressed.dedup_window {
+        None if addressed.dedup_period.is_zero() => return Ok(None),
+        None => Ok(addressed.dedup_period),
+        Some(_) if addressed.replaces => Err(
             "`replace` publishes again after a delivery, which a dedup window prevents; remove `.dedup_window(..)`, or call `publish`",
-        ));
-    }
-    if window.is_zero() || window > LONGEST_DELAY {
+        ),
+        Some(_) if addressed.dedup_key.is_some() => Err(
+            "a dedup key has its own period, which also applies to a chosen id; remove `.dedup_window(..)`, and pass its duration to \
+             `.dedup_key(key, period)`",
+        ),
+        Some(_) if addressed.id.is_none() => Err(
+            "a dedup window needs an id to remember; add `.id(id)`, or write `.dedup_key(key, period)` instead",
+        ),
+        Some(Duration::ZERO) => {
+            Err("a dedup window must be greater than zero; remove `.dedup_window(..)`")
+        }
+        Some(window) => Ok(window),
+    };
+    let window = window.map_err(Error::config)?;
+    if window > LONGEST_DELAY {
         return Err(Error::config(
-            "a dedup window must be greater than zero and at most 100 years",
+            "a dedup key or an id can't be remembered for more than 100 years; use a shorter duration",
         ));
     }
     Ok(i64::try_from(window.as_nanos().div_ceil(1_000_000)).ok())

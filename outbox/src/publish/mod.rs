@@ -41,7 +41,7 @@ pub(crate) use self::{
 };
 pub use crate::store::Fate;
 use crate::{
-    Error, Outbox, Published,
+    Error, Outbox, Published, cause,
     error::Kind,
     store::{self, Envelope},
 };
@@ -234,6 +234,8 @@ impl Outbox {
     /// * [`Error::is_schema_mismatch`] if the table does not exist.
     /// * [`Error::is_retryable`] if the transaction may succeed when you run it again.
     /// * [`Error::is_connection`] if the connection broke.
+    /// * [`Error::is_config`] if a handler publishes with a dedup key that belongs to the message that it is handling. Call
+    ///   [`replace`](Publication::replace) instead.
     ///
     /// If an earlier statement in the transaction failed, Postgres rejects the publish too, and its error is the source.
     pub fn publish<'t, Via, P: Publish + ?Sized, T: Enlist<Via> + ?Sized>(
@@ -291,12 +293,32 @@ fn write<'t>(
     Box::pin(async move {
         let envelopes = envelopes?;
         let Enlisted(mut on) = enlisted?;
-        answered(&outbox, "publishing", async {
+        let published = answered(&outbox, "publishing", async {
             depth::check(&outbox, &mut on, &envelopes).await?;
             store::insert(outbox.prepared(), on, &envelopes).await
         })
-        .await
+        .await?;
+        for (envelope, published) in envelopes.iter().zip(&published) {
+            check_not_handled(envelope, published)?;
+        }
+        Ok(published)
     })
+}
+
+/// Fails if a handler's message has the dedup key of the message that it is handling. A chain of messages would end there in silence.
+///
+/// A duplicate id is no error: a handler may pass its message on to another database under the same id, and be retried.
+fn check_not_handled(envelope: &Envelope, published: &Published) -> Result<(), Error> {
+    match published.fate {
+        Fate::Duplicate { id, .. } if id != envelope.id && cause::is_handled(id) => {
+            Err(Error::config(format!(
+                "the message of topic `{}` was not published, because its dedup key belongs to the message that this handler is \
+                 handling; to publish a successor under the same key, call `.replace(key, tx)` instead",
+                envelope.topic
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Applies the publish timeout to a database operation.

@@ -121,6 +121,7 @@ impl<'m> Publication<'m> {
             id: None,
             key: None,
             dedup_key: None,
+            dedup_period: Duration::ZERO,
             dedup_window: None,
             headers: BTreeMap::new(),
             due: Due::In(Duration::ZERO),
@@ -199,36 +200,15 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Publishes only if the table has no message of this topic with the same dedup key. Otherwise the result is
+    /// Publishes only if no other message of this topic has the dedup key. Otherwise the result is
     /// [`Fate::Duplicate`](crate::publish::Fate::Duplicate). The key is limited to 1,024 bytes.
     ///
-    /// A dead letter still counts as a duplicate. A delivered message does not count once it is deleted, which by default is
-    /// immediately. To remember the key for longer, add a [`dedup_window`](Self::dedup_window).
+    /// A message has its key until it is delivered, also as a dead letter, and for at least `period` after that, up to 100 years. To
+    /// stop a repeated request, choose a period that is longer than a client retries. `Duration::ZERO` frees the key with the delivery,
+    /// even if delivered messages are kept. If only the latest message counts, call [`replace`](Self::replace) instead.
     ///
-    /// ```no_run
-    /// # #[outbox::message(topic = "orders.placed")]
-    /// # #[derive(Debug, Clone, PartialEq)]
-    /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
-    /// let order = OrderPlaced { id: 42 };
-    /// for _ in 0..2 {
-    ///     let published = order.publication().dedup_key("order-42").publish(tx).await?;
-    ///     println!("{}", published.is_duplicate()); // false, then true
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn dedup_key(mut self, key: impl Into<String>) -> Self {
-        self.addressed.dedup_key = Some(key.into());
-        self
-    }
-
-    /// Remembers the message's [id](Self::id) and [dedup key](Self::dedup_key) for at least this long after its delivery, up to
-    /// 100 years. During that time, publishing either of them again is a [`Fate::Duplicate`](crate::publish::Fate::Duplicate).
-    ///
-    /// The payload and the headers are not kept. See [Publish](crate::docs::publishing) and its [limits](crate::docs::message_limits).
-    ///
-    /// Default: both are forgotten when the delivered message is deleted.
+    /// The period also applies to an [id](Self::id) that you choose. See [Publish](crate::docs::publishing) and its
+    /// [limits](crate::docs::message_limits).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -238,8 +218,36 @@ impl<'m> Publication<'m> {
     ///
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
-    /// let once_a_day = order.publication().dedup_key("order-42").dedup_window(Duration::from_secs(86_400));
-    /// once_a_day.publish(tx).await?;
+    /// for _ in 0..2 {
+    ///     let once = order.publication().dedup_key("order-42", Duration::from_secs(86_400));
+    ///     println!("{}", once.publish(tx).await?.is_duplicate()); // false, then true
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn dedup_key(mut self, key: impl Into<String>, period: Duration) -> Self {
+        self.addressed.dedup_key = Some(key.into());
+        self.addressed.dedup_period = period;
+        self
+    }
+
+    /// Remembers the [id](Self::id) that you chose for at least this long after the message's delivery, up to 100 years. During that
+    /// time, publishing the id again is a [`Fate::Duplicate`](crate::publish::Fate::Duplicate).
+    ///
+    /// The payload and the headers are not kept. A message with a [dedup key](Self::dedup_key) has the key's period instead, and the
+    /// publish fails if you set both.
+    ///
+    /// Default: the id is forgotten when the delivered message is deleted.
+    ///
+    /// ```no_run
+    /// # #[outbox::message(topic = "orders.placed")]
+    /// # #[derive(Debug, Clone, PartialEq)]
+    /// # struct OrderPlaced { id: i64 }
+    /// use std::time::Duration;
+    ///
+    /// # async fn example(id: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
+    /// let order = OrderPlaced { id: 42 };
+    /// order.publication().id(id).dedup_window(Duration::from_secs(86_400)).publish(tx).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -386,6 +394,15 @@ impl<'m> Publication<'m> {
         if settings.captured && self.addressed.due != Due::In(Duration::ZERO) {
             return Err(Error::config(
                 "a message of an outbox with `captured(true)` can't be delayed, because change data capture reads it immediately",
+            ));
+        }
+        if settings.captured
+            && self.addressed.dedup_key.is_some()
+            && self.addressed.dedup_period.is_zero()
+        {
+            return Err(Error::config(
+                "a dedup key of an outbox with `captured(true)` can't have a period of zero, because the message counts as delivered \
+                 immediately; pass a longer period",
             ));
         }
         if settings.seal.is_none() && self.message.get().needs_seal() {

@@ -1,6 +1,7 @@
-//! Replacing: a message overwrites the pending message with the same dedup key, unless that message has already been attempted.
+//! Replacing: a message takes the place of the one with the same dedup key. It overwrites a message that was never attempted, and
+//! supersedes any other. The fan-out does the same for subscribers' copies.
 
-use std::{slice, time::Duration};
+use std::slice;
 
 use uuid::Uuid;
 
@@ -8,34 +9,30 @@ use super::{Enlist, Enlisted, Publication, Publishing, answered, depth};
 use crate::{
     Error, Outbox,
     error::Kind,
-    store::{self, Envelope, Fate, On, Predecessor},
+    store::{self, Due, Envelope, Fate, On, Stage},
 };
-
-/// Claims skip locked rows, so overlapping replacements could keep a message from every relay indefinitely. Once a message has been
-/// due for this long, it accepts only [`MOST_LATE`] more replacements, and is then left to the relays.
-const LATE: Duration = Duration::from_secs(5);
-const MOST_LATE: u32 = 100;
 
 /// The result of [`replace`](Publication::replace).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Replacement {
-    /// No message had the dedup key, so a new message was written.
+    /// No undelivered message had the key, so a new message was written. If subscribers still have copies of an earlier message, the
+    /// fan-out of this one supersedes them.
     New {
         /// The id of the new message.
         id: Uuid,
     },
-    /// A message that had not been attempted yet received the new payload. It keeps its id and its due time.
+    /// A message that had not been attempted yet received the new payload. It keeps its id, and also its due time unless you set one
+    /// with [`at`](Publication::at).
     Replaced {
         /// The id of the existing message.
         id: Uuid,
     },
-    /// It was too late to change the message with the dedup key. That message continues without its dedup key, and a new message was
-    /// written.
-    Added {
+    /// The message with the key had already been attempted, or is in flight. It gets no further attempt, and a new message was written.
+    Superseded {
         /// The id of the new message.
         id: Uuid,
-        /// The id of the message that had the dedup key.
+        /// The id of the message that had the key.
         earlier: Uuid,
     },
 }
@@ -45,23 +42,24 @@ impl Replacement {
     #[must_use]
     pub fn id(self) -> Uuid {
         match self {
-            Self::New { id } | Self::Replaced { id } | Self::Added { id, .. } => id,
+            Self::New { id } | Self::Replaced { id } | Self::Superseded { id, .. } => id,
         }
     }
 }
 
 impl Publication<'_> {
-    /// Replaces the message that has the same [dedup key](Self::dedup_key), as part of the transaction `tx`.
+    /// Publishes the message in place of the undelivered one of its topic that has this key, as part of the transaction `tx`.
     ///
-    /// If there is no such message, or it has already been attempted, this one is published as a new message. See
-    /// [Replace](crate::docs::replacing) and its [limits](crate::docs::message_limits).
+    /// Use it where only the latest message counts. The earlier message gets no further attempt, but a call that is in flight is not
+    /// interrupted. The key is the message's dedup key, by which you can also [cancel](Outbox::cancel) it, and is limited to 1,024
+    /// bytes. See [Replace](crate::docs::replacing) and its [limits](crate::docs::message_limits).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "carts.changed")]
     /// # struct CartChanged { items: u32 }
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let cart = CartChanged { items: 3 };
-    /// let replacement = cart.publication().dedup_key("cart-42").replace(tx).await?;
+    /// let replacement = cart.publication().replace("cart-42", tx).await?;
     /// println!("message {}", replacement.id());
     /// # Ok(())
     /// # }
@@ -69,15 +67,16 @@ impl Publication<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`], before anything is sent, if the publication has no dedup key, has an [id](Self::id) or a dedup window, is
+    /// [`Error::is_config`], before anything is sent, if the publication has an [id](Self::id), a dedup key or a dedup window, is
     /// for an ordered topic, or is for an outbox with `captured(true)`. Also, without changing anything, if the existing message is
     /// [sealed](crate::docs::sealing) and this one is not. See [`Outbox::publish`] for other errors.
     pub fn replace<'t, Via, T: Enlist<Via> + ?Sized>(
         self,
+        key: impl Into<String>,
         tx: &'t mut T,
     ) -> Publishing<'t, Replacement> {
         let outbox = self.outbox.clone().unwrap_or_default();
-        let envelope = self.replacing(&outbox);
+        let envelope = self.replacing(key.into(), &outbox);
         let enlisted = tx.enlist();
         Box::pin(async move {
             let envelope = envelope?;
@@ -86,10 +85,10 @@ impl Publication<'_> {
         })
     }
 
-    fn replacing(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
-        if self.addressed.dedup_key.is_none() {
+    fn replacing(mut self, key: String, outbox: &Outbox) -> Result<Envelope, Error> {
+        if self.addressed.dedup_key.is_some() {
             return Err(Error::config(
-                "`replace` needs a dedup key to find the earlier message; write `.dedup_key(key).replace(tx)`",
+                "`replace` takes its key itself, and frees it with the delivery; remove `.dedup_key(..)`",
             ));
         }
         if self.addressed.id.is_some() {
@@ -102,6 +101,7 @@ impl Publication<'_> {
                 "a message of an outbox with `captured(true)` can't be replaced, because change data capture reads it immediately",
             ));
         }
+        self.addressed.dedup_key = Some(key);
         self.addressed.replaces = true;
         self.envelope(outbox)
     }
@@ -127,32 +127,25 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         if earlier.is_sealed && !new.variant.sealed {
             return Err(Error::config(format!(
                 "the message of topic `{}` with this dedup key is sealed, and its replacement would be stored unencrypted; \
-                 write `.to(&outbox).replace(tx)` with an outbox that has the seal",
+                 write `.to(&outbox).replace(key, tx)` with an outbox that has the seal",
                 new.topic
             )));
         }
-        let late = late_replacements(&earlier);
-        if earlier.is_untried && late <= MOST_LATE {
-            if let Some(expires) = &mut new.expires {
+        if earlier.stage == Stage::Untried {
+            if let (Some(expires), Due::In(_)) = (&mut new.expires, new.due) {
                 // The row keeps its due time, from which the expiry counts. The new payload still gets its full time limit.
                 expires.after += earlier.overdue;
             }
-            store::replace(outbox, &mut on, earlier.id, &new, late).await?;
+            store::replace(outbox, &mut on, earlier.id, &new).await?;
             return Ok(Replacement::Replaced { id: earlier.id });
         }
-        store::free_dedup_key(outbox, &mut on, earlier.id).await?;
-        written = Replacement::Added {
-            id,
-            earlier: earlier.id,
-        };
+        store::supersede(outbox, &mut on, &earlier).await?;
+        if earlier.stage != Stage::Delivered {
+            written = Replacement::Superseded {
+                id,
+                earlier: earlier.id,
+            };
+        }
     }
     Err(Error::new(Kind::Skipped))
-}
-
-/// The number of replacements since the message became [`LATE`], including this one.
-fn late_replacements(earlier: &Predecessor) -> u32 {
-    if earlier.overdue < LATE {
-        return 0;
-    }
-    earlier.late_replacements.saturating_add(1)
 }

@@ -32,6 +32,8 @@ impl Amendment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Amended {
     Done,
+    /// A cancel by a dedup key has deleted the waiting copies, but was too late for others.
+    Partly,
     /// The message is not pending. The state is `None` if the message does not exist.
     Not(Option<MessageState>),
     /// The message cannot be rescheduled. It belongs to an ordered topic, and must keep its position among the messages of its key.
@@ -54,7 +56,7 @@ pub(crate) async fn amend(
         ));
     }
     let amended = super::by_text::amend(outbox, &mut on, target, amendment).await?;
-    if let Some(entry) = entry.filter(|_| amended == Amended::Done) {
+    if let Some(entry) = entry.filter(|_| matches!(amended, Amended::Done | Amended::Partly)) {
         let noted = Executor::borrowing(outbox, on).note(entry).await;
         noted.context(amendment.operation())?;
     }

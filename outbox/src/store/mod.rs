@@ -117,8 +117,8 @@ pub(crate) use self::{
     amend::{Amended, Amendment, Target, amend},
     announcement::{Announcement, Written},
     by_text::{
-        ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
-        keep_result, predecessor, receive, replace, settle, stored_spellings, verify_on_sqlite,
+        ASKING_THE_INBOX, Handled, Stage, advance, handled, is_free, keep_result, predecessor,
+        receive, replace, settle, stored_spellings, supersede, verify_on_sqlite,
     },
     catalog::{
         AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,

@@ -56,10 +56,11 @@ pub(crate) struct Envelope {
     pub(crate) due: Due,
     pub(crate) dedup_key: Option<String>,
     /// How long the id and the dedup key are remembered after the delivery, in milliseconds. Only set if the row can be a duplicate.
+    /// A dedup key without it has a period of zero.
     pub(crate) dedup_window_ms: Option<i64>,
     /// Counts from the due time, which is also written to `expires_from`.
     pub(crate) expires: Option<Expires>,
-    /// Whether the message is published by `replace`. Its `late_replacements` then starts at 0, and is NULL otherwise.
+    /// Whether the message is published by `replace`.
     pub(crate) replaces: bool,
     /// Whether the publisher chose the id. Such a message is also a duplicate if a subscriber's copy has it as its `message_id`.
     pub(crate) has_own_id: bool,
@@ -69,12 +70,23 @@ pub(crate) struct Envelope {
 
 impl Envelope {
     /// The values of the columns `expires_after_ms`, `on_expiry` and `late_replacements`.
+    ///
+    /// The last one marks a dedup key that is freed with the delivery, and that a subscriber's new copy takes from an earlier one. It is 0
+    /// for a period of zero, and positive for `replace`, whose copy also supersedes the earlier one. A `dedup_window_ms` of 0 would not do:
+    /// relays of 0.1 remember such a row until their next purge, whereas they delete these rows, and skip no subscriber.
     pub(super) fn options(&self) -> (Option<i64>, Option<&'static str>, Option<i32>) {
+        let ends_with_delivery = self.dedup_key.is_some() && self.dedup_window_ms.is_none();
         (
             self.expires.map(Expires::millis),
             self.expires.map(|expires| expires.then().column()),
-            self.replaces.then_some(0),
+            ends_with_delivery.then_some(self.replaces.into()),
         )
+    }
+
+    /// Whether the message has a dedup key with a positive period. It is then also a duplicate if subscribers' copies *hold* the key:
+    /// one of them was delivered, or every subscriber has one that is not dead. Otherwise the fan-out decides for each subscriber.
+    pub(super) fn has_period(&self) -> bool {
+        self.dedup_key.is_some() && self.dedup_window_ms.is_some()
     }
 
     /// The total length of the payload, key, headers and dedup key.
@@ -129,7 +141,8 @@ impl Published {
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
-    /// let published = OrderPlaced { id: 42 }.publication().dedup_key("order-42").publish(tx).await?;
+    /// let a_day = std::time::Duration::from_secs(86_400);
+    /// let published = OrderPlaced { id: 42 }.publication().dedup_key("order-42", a_day).publish(tx).await?;
     /// if published.is_duplicate() {
     ///     println!("it was published before");
     /// }
@@ -187,12 +200,13 @@ pub(super) trait Writer: Send {
     }
 
     /// Finds and locks published rows that have the dedup key of one of these envelopes, on a database where an INSERT that runs into such
-    /// a row would block other publishers. It may miss some.
+    /// a row would block other publishers. It may miss some. Also finds the copies that hold such a key, without a lock.
     async fn taken_keys(&mut self, _chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         Ok(Vec::new())
     }
 
-    /// Runs one INSERT that skips rows whose id or dedup key is taken; see [`Envelope::has_own_id`]. Returns the ids that were written.
+    /// Runs one INSERT that skips rows whose id or dedup key is taken; see [`Envelope::has_own_id`] and [`Envelope::has_period`].
+    /// Returns the ids that were written.
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error>;
 
     /// Runs one INSERT of rows that cannot be duplicates. Returns the number of rows written.
@@ -202,6 +216,8 @@ pub(super) trait Writer: Send {
 
     /// Returns the published rows that have the id or the dedup key of one of these envelopes, and the copies that have such an id
     /// as their `id` or `message_id`. For the latter, [`Existing::id`] is the envelope's id, and the dedup key is `None`.
+    ///
+    /// If the INSERT skips a key that copies hold, this also returns one of them, with its `message_id` as the id.
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error>;
 }
 

@@ -1,6 +1,9 @@
 //! The manual's wrapper for diesel-async 0.9, on a real Postgres.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use diesel_async::{AsyncConnection as _, AsyncPgConnection, SimpleAsyncConnection as _};
 use outbox::{Outbox, Relay, Router, State};
@@ -39,7 +42,7 @@ async fn only_the_message_of_a_committed_transaction_is_delivered() -> Result<()
             for is_duplicate in [false, true] {
                 let published = note
                     .publication()
-                    .dedup_key("one")
+                    .dedup_key("one", Duration::ZERO)
                     .to(&outbox)
                     .publish(&mut Tx(conn))
                     .await?;

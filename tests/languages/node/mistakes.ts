@@ -26,8 +26,11 @@ assert.throws(() => mailQueued.prepare(mail, { headers: { retries: 3 } }), /`hea
 assert.throws(() => mailQueued.parse(mail), /raw body/);
 // @ts-expect-error: the transaction is missing
 await assert.rejects(mailQueued.publish(undefined, mail), /not a transaction/);
+const dedup = { key: "a", periodMs: 0 };
 // @ts-expect-error: only the first message would be written
-await assert.rejects(mailQueued.publishAll({ dialect: "postgres", run: () => [] }, [mail, mail], { dedupKey: "a" }), /use `prepare`/);
+await assert.rejects(mailQueued.publishAll({ dialect: "postgres", run: () => [] }, [mail, mail], { dedup }), /use `prepare`/);
+// @ts-expect-error: a dedup key needs a period
+assert.throws(() => mailQueued.prepare(mail, { dedup: { key: "a" } }), /`dedup` must be/);
 
 assert.throws(() => corpusNumbers.prepare({ double: NaN }), /`double` must be finite/);
 assert.throws(() => corpusShapes.prepare({ set: [1, 1] }), /duplicates/);

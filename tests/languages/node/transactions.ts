@@ -26,7 +26,8 @@ async function expectStored(expected: string[]): Promise<void> {
 async function work(tx: OutboxTransaction): Promise<void> {
     const [id, inbox] = [randomUUID(), new Inbox("ledger")];
     await assert.rejects(ledgerPosted.publishAll(tx, [message("valid"), message("\0")]), InvalidMessage);
-    const options = [{ id, dedupKey: "é" }, { id }, { dedupKey: "é" }];
+    const dedup = { key: "é", periodMs: 60_000 };
+    const options = [{ id, dedup }, { id }, { dedup }];
     const results = await publishAll(
         tx,
         options.map((options) => ledgerPosted.prepare(message(KEPT), options)),
@@ -48,18 +49,32 @@ async function work(tx: OutboxTransaction): Promise<void> {
 
 async function expectRefused(tx: OutboxTransaction): Promise<void> {
     await assert.rejects(ledgerPosted.publish(tx, message("refused")), NotInTransaction);
-    await assert.rejects(ledgerPosted.publish(tx, message("refused"), { dedupKey: "a" }), NotInTransaction);
+    await assert.rejects(ledgerPosted.publish(tx, message("refused"), { dedup: { key: "a", periodMs: 0 } }), NotInTransaction);
     await assert.rejects(new Inbox("ledger").receive(tx, "refused"), NotInTransaction);
     await expectStored([]);
+}
+
+// Subscribers' copies hold a key against a period if one was delivered, or if every subscriber has one that is not dead.
+if (url.startsWith("mysql")) await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */");
+for (const [states, periodMs, duplicate] of [
+    [["delivered", "dead"], 1, true],
+    [["pending", "pending"], 1, true],
+    [["pending", "dead"], 1, false],
+    [["delivered", "delivered"], 0, false],
+] as const) {
+    await execute("BEGIN");
+    const copies = states.map((state, n) => `('${ledgerPosted.topic}', 's${String(n)}', 'key', 2, '${state}', '1')`);
+    await execute(`INSERT INTO outbox (topic, subscriber, dedup_key, copies, state, payload) VALUES ${copies.join()}`);
+    assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedup: { key: "key", periodMs } })).duplicate, duplicate);
+    await execute("ROLLBACK");
 }
 
 if (url.startsWith("mysql")) {
     const other = await connect();
     await other.execute("SET innodb_lock_wait_timeout = 1");
-    await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */");
     for (const duplicate of [false, true]) {
         await execute("BEGIN");
-        const keyed = ledgerPosted.prepare(message(KEPT), { dedupKey: "é🦀" });
+        const keyed = ledgerPosted.prepare(message(KEPT), { dedup: { key: "é🦀", periodMs: 0 } });
         assert.deepEqual(
             (await publishAll(tx, [keyed, keyed])).map((result) => result.duplicate),
             [duplicate, true],
@@ -76,7 +91,7 @@ if (url.startsWith("mysql")) {
     await execute("CREATE TABLE node_stock AS SELECT 0 AS sold");
     for (const duplicate of [false, true]) {
         await execute("BEGIN");
-        assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedupKey: "node" })).duplicate, duplicate);
+        assert.equal((await ledgerPosted.publish(tx, message(KEPT), { dedup: { key: "node", periodMs: 1 } })).duplicate, duplicate);
         await other.execute("BEGIN");
         await other.execute("INSERT INTO outbox (id, topic, payload) VALUES (UNHEX(REPEAT('f', 32)), 'z', '{}')");
         await other.execute("ROLLBACK");

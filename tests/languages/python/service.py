@@ -18,6 +18,8 @@ def option(name: str, value: Any) -> tuple[str, Any]:
     """Converts an option from its form in TypeScript."""
     if name.endswith("Ms"):
         value = timedelta(milliseconds=value)
+    elif name == "dedup":
+        value = value["key"], timedelta(milliseconds=value["periodMs"])
     elif name == "at":
         value = datetime.fromtimestamp(value / 1000, UTC)
     return re.sub("([A-Z])", r"_\1", name.removesuffix("Ms")).lower(), value

@@ -4,6 +4,7 @@ import asyncio
 import uuid
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from datetime import timedelta
 from unittest import TestCase
 
 from connect import PARTS, URL, connect
@@ -46,7 +47,8 @@ def expect_stored(*expected: str) -> None:
 def work(tx: OutboxTransaction) -> None:
     own, prepare = uuid.uuid4(), ledger_posted.prepare
     raises(InvalidMessage, ledger_posted.publish_all, tx, [message("valid"), message("\0")])
-    messages = [prepare(message(KEPT), id=own, dedup_key="é"), prepare(message(""), id=own), prepare(message(""), dedup_key="é")]
+    dedup = "é", timedelta(days=1)
+    messages = [prepare(message(KEPT), id=own, dedup=dedup), prepare(message(""), id=own), prepare(message(""), dedup=dedup)]
     assert [result.duplicate for result in publish_all(tx, messages)] == [False, True, True]
     assert [INBOX.receive(tx, own), INBOX.receive(tx, own.hex.upper())] == [True, False]
     assert [INBOX.receive_newer(tx, "k", position) for position in "213"] == [True, False, True]
@@ -54,7 +56,7 @@ def work(tx: OutboxTransaction) -> None:
 
 def expect_refused(tx: OutboxTransaction) -> None:
     raises(NotInTransaction, ledger_posted.publish, tx, message("refused"))
-    raises(NotInTransaction, ledger_posted.publish, tx, message("refused"), dedup_key="a")
+    raises(NotInTransaction, ledger_posted.publish, tx, message("refused"), dedup=("a", timedelta()))
     raises(NotInTransaction, INBOX.receive, tx, "refused")
     expect_stored()
 
@@ -110,13 +112,31 @@ def with_statements() -> None:
         expect_stored(*stored)
 
 
+def with_copies() -> None:
+    """Subscribers' copies hold a key against a period if one was delivered, or if every subscriber has one that is not dead."""
+    if PARTS.scheme == "mysql":
+        execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
+    for states, days, duplicate in (
+        (("delivered", "dead"), 1, True),
+        (("pending", "pending"), 1, True),
+        (("pending", "dead"), 1, False),
+        (("delivered", "delivered"), 0, False),
+    ):
+        execute("BEGIN")
+        for subscriber, state in zip("ab", states, strict=True):
+            values = f"'{ledger_posted.topic}', '{subscriber}', 'key', 2, '{state}', '1'"
+            execute(f"INSERT INTO outbox (topic, subscriber, dedup_key, copies, state, payload) VALUES ({values})")
+        assert ledger_posted.publish(plain, message(KEPT), dedup=("key", timedelta(days=days))).duplicate == duplicate
+        execute("ROLLBACK")
+
+
 def with_a_duplicate_on_mysql() -> None:
     other, execute_other = connect()
     execute_other("SET innodb_lock_wait_timeout = 1")
     execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
     for duplicate in False, True:
         execute("BEGIN")
-        twice = [ledger_posted.prepare(message(KEPT), dedup_key="é🦀") for _ in range(2)]
+        twice = [ledger_posted.prepare(message(KEPT), dedup=("é🦀", timedelta())) for _ in range(2)]
         assert [result.duplicate for result in publish_all(plain, twice)] == [duplicate, True]
         execute_other("BEGIN")
         ledger_posted.publish(other, message("does not wait"))
@@ -133,7 +153,7 @@ def with_snapshot_isolation_on_mariadb() -> None:
     execute("CREATE TABLE python_stock AS SELECT 0 AS sold")
     for duplicate in False, True:
         execute("BEGIN")
-        assert ledger_posted.publish(plain, message(KEPT), dedup_key="python").duplicate == duplicate
+        assert ledger_posted.publish(plain, message(KEPT), dedup=("python", timedelta(days=1))).duplicate == duplicate
         execute_other("BEGIN")
         execute_other("INSERT INTO outbox (id, topic, payload) VALUES (UNHEX(REPEAT('f', 32)), 'z', '{}')")
         execute_other("ROLLBACK")
@@ -242,6 +262,7 @@ async def with_async_drivers() -> None:
     await engine.dispose()
 
 
+with_copies()
 if PARTS.scheme == "mysql":
     with_a_duplicate_on_mysql()
     with_snapshot_isolation_on_mariadb()

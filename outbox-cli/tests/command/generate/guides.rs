@@ -61,7 +61,9 @@ async fn the_guides_deliver_a_message_to_a_webhook(db: Db) {
                 .as_deref(),
             Some("order 42 for ada@example.com")
         );
-        eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+        // The row stays for the period of its dedup key.
+        eventually(LONG, || db.count("state = 'delivered'"), |rows| *rows == 1).await;
+        assert_eq!(db.execute("DELETE FROM outbox").await, 1);
         assert_eq!(db.execute("DELETE FROM outbox_inbox").await, 1);
         relay.stop().await;
     }

@@ -83,8 +83,10 @@ async fn publish<M: Message>(db: &Db, payload: Value, options: Value) -> Value {
         );
         publication = match name.as_str() {
             "key" => publication.key(text),
-            "dedupKey" => publication.dedup_key(text),
-            "dedupWindowMs" => publication.dedup_window(span),
+            "dedup" => publication.dedup_key(
+                value["key"].as_str().expect("a key"),
+                millis(value["periodMs"].as_u64().expect("a period")),
+            ),
             "delayMs" => publication.delay(span),
             "at" => publication.at(UNIX_EPOCH + span),
             "expiresInMs" => publication.expires_in(span),
@@ -149,7 +151,8 @@ async fn generated_code_writes_the_same_rows_as_rust(db: Db) {
     let mut requests = Vec::new();
     for options in [
         json!({}),
-        json!({ "key": "other", "dedupKey": "é🦀", "dedupWindowMs": 5_000, "expiresInMs": 1_500 }),
+        json!({ "key": "other", "dedup": { "key": "é🦀", "periodMs": 5_000 }, "expiresInMs": 1_500 }),
+        json!({ "dedup": { "key": "until delivered", "periodMs": 0 } }),
     ] {
         requests.push(
             publish::<Posted>(

@@ -1,8 +1,11 @@
 //! `outbox relay --once`, and destinations that are down.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use axum::http::StatusCode;
@@ -193,8 +196,12 @@ async fn a_message_that_becomes_due_and_is_postponed_fails_a_strict_run(db: Db) 
 
 async fn once_ends_dedup_windows(db: Db) {
     let (text, _) = answering(|_, _| 204).await;
-    db.publish(&Task::named("task").publication().dedup_key("one"))
-        .await;
+    db.publish(
+        &Task::named("task")
+            .publication()
+            .dedup_key("one", Duration::ZERO),
+    )
+    .await;
     db.execute("UPDATE outbox SET dedup_window_ms = 3600000")
         .await;
     once(&db, &text).await.ok();

@@ -195,7 +195,7 @@ async fn called(
     let mut handler = AssertUnwindSafe(handler).catch_unwind();
     let ended = tokio::select! {
         biased;
-        finished = cause::scope(&mut handler) => match finished {
+        finished = cause::scope(delivery.message_id(), &mut handler) => match finished {
             Ok(outcome) => Ended::Finished(outcome),
             Err(panic) => Ended::Panicked(panic),
         },

@@ -14,7 +14,7 @@ use crate::{
     row::{
         fnv::hash_64,
         lane::LaneKey,
-        route::{Route, Variant, lane_column},
+        route::{Route, UNNAMED, Variant, lane_column},
     },
     store::{
         Announcement, DbTime, Dialect, OrderedFanOut,
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-const SQL: &File = sql_file!("copies");
+pub(super) const SQL: &File = sql_file!("copies");
 
 /// A row to insert for a subscriber.
 struct NewRow<'a> {
@@ -33,7 +33,8 @@ struct NewRow<'a> {
 
 impl Executor<'_> {
     /// Gives each named subscriber a copy of these messages. The original rows move to the unnamed handler if it is subscribed, and
-    /// are deleted otherwise. Returns `None`, and leaves the messages waiting, if the topic has no subscribers.
+    /// are deleted otherwise. Returns `None`, and leaves the messages waiting, if the topic has no subscribers. Otherwise returns the
+    /// number of messages, without those that have to wait for a [locked copy](super::holders).
     pub(in crate::store) async fn fan_out(
         &mut self,
         route: Route<&str>,
@@ -41,7 +42,8 @@ impl Executor<'_> {
     ) -> Result<Option<u64>, sqlx::Error> {
         let topic = route.queue.topic;
         let announcement = Announcement::of_copies(topic, route.variant, route.lane_column());
-        self.copy_for_all(topic, messages, announcement).await
+        self.copy_for_all(topic, messages, announcement, false)
+            .await
     }
 
     async fn copy_for_all(
@@ -49,6 +51,7 @@ impl Executor<'_> {
         topic: &str,
         messages: &[Fresh],
         announcement: Announcement,
+        is_ordered: bool,
     ) -> Result<Option<u64>, sqlx::Error> {
         // The list is read after the messages were selected, so every subscriber that joined before a message was published gets it.
         let rows = self.rows(SQL.statement("subscribers").bind(topic)).await?;
@@ -56,16 +59,15 @@ impl Executor<'_> {
         let Some(as_of) = subscribers.iter().map(|listed| listed.since).max() else {
             return Ok(None);
         };
-        if messages.is_empty() {
-            return Ok(Some(0));
-        }
-        let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
+        let mut ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
         let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
-        let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
-        if !keyed.is_empty() {
-            for name in ["free_dedup_keys", "end_replacing"] {
-                self.change(SQL.statement(name).bind(&*keyed)).await?;
-            }
+        let mut keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
+        let freed = self.free_dedup_keys(&keyed, is_ordered).await?;
+        for ids in [&mut ids, &mut keyed] {
+            ids.retain(|id| !freed.deferred.contains(id));
+        }
+        if ids.is_empty() {
+            return Ok(Some(0));
         }
 
         let count = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);
@@ -98,7 +100,8 @@ impl Executor<'_> {
             let delete = SQL.statement("delete").bind(&*ids);
             self.change(delete.announcing(announcement)).await?;
         }
-        Ok(Some(messages.len() as u64))
+        self.supersede(&freed.superseded).await?;
+        Ok(Some(ids.len() as u64))
     }
 
     /// Fans out the next rows of an ordered topic, and moves the rows of blocked keys to their keys' queues instead. Returns the
@@ -131,7 +134,7 @@ impl Executor<'_> {
                 _ => Announcement::ANY_LANE,
             };
             let announcement = Announcement::of_copies(topic, Variant::FIRST, lane);
-            let fanned_out = self.copy_for_all(topic, &fresh, announcement).await?;
+            let fanned_out = self.copy_for_all(topic, &fresh, announcement, true).await?;
             messages += fanned_out.unwrap_or_default();
         }
         Ok(messages)
@@ -168,14 +171,30 @@ impl Executor<'_> {
                 ))
                 .bind(Value::Texts(subscribers.collect::<Vec<_>>()));
         }
-        let text = |id: Uuid| match self.dialect {
+        let rows = rows.iter().map(|row| {
+            json!([
+                self.text_of(row.original),
+                self.text_of(row.id),
+                row.subscriber
+            ])
+        });
+        copy.bind(Some(Json::from_iter(rows).to_string()))
+    }
+
+    /// Formats an id for a parameter in JSON.
+    pub(super) fn text_of(&self, id: Uuid) -> String {
+        match self.dialect {
             Dialect::Mysql => id.simple().to_string(),
             Dialect::Postgres | Dialect::Sqlite => id.to_string(),
-        };
-        let rows = rows
-            .iter()
-            .map(|row| json!([text(row.original), text(row.id), row.subscriber]));
-        copy.bind(Some(Json::from_iter(rows).to_string()))
+        }
+    }
+}
+
+/// The id of the row that a fan-out gives to this value of the column `subscriber`.
+pub(super) fn id_of_row(message: Uuid, subscriber: &str) -> Uuid {
+    match subscriber {
+        UNNAMED => message,
+        name => id_of_copy(message, hash_64(name)),
     }
 }
 

@@ -14,6 +14,7 @@ mod executor;
 mod fan_out;
 pub(super) mod flow;
 pub(super) mod groups;
+mod holders;
 pub(super) mod installation;
 pub(super) mod joining;
 pub(super) mod journal;

@@ -26,6 +26,7 @@ pub(crate) async fn amend(
         outbox,
         on,
         amendment,
+        with_key: Vec::new(),
     };
     if dialect == Dialect::Postgres && matches!(amendment, Amendment::Cancel) {
         amending.take_from_lane(target).await?;
@@ -35,8 +36,14 @@ pub(crate) async fn amend(
         return Ok(Amended::Ordered);
     }
     if let Some(refusal) = refusal(&rows, is_whole) {
-        return Ok(refusal);
+        return Ok(match amending.cancel_copies(false).await? {
+            true => Amended::Partly,
+            false => refusal,
+        });
     }
+    let is_other = |copy: &Locked| rows.iter().all(|row| row.id != copy.id);
+    amending.with_key.retain(is_other);
+    amending.cancel_copies(true).await?;
     for row in rows {
         let id = amending.on.id(row.id);
         let (change, asked) = match amendment {
@@ -53,7 +60,7 @@ pub(crate) async fn amend(
 }
 
 /// A locked row of the message.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 struct Locked {
     id: Uuid,
     state: String,
@@ -89,9 +96,29 @@ struct Amending<'a, 't> {
     outbox: &'a Prepared,
     on: &'a mut On<'t>,
     amendment: Amendment,
+    /// For a cancel by a topic's dedup key, the locked copies that have the key. They may belong to several messages.
+    with_key: Vec<Locked>,
 }
 
 impl Amending<'_, '_> {
+    /// Deletes the waiting copies with the key, and returns whether there were any. If the call reports success, the copies that are in
+    /// flight or dead get no further attempt either.
+    async fn cancel_copies(&mut self, succeeds: bool) -> Result<bool, Error> {
+        let statements = self.outbox.by_text();
+        let mut has_deleted = false;
+        for copy in std::mem::take(&mut self.with_key) {
+            let change = match &*copy.state {
+                "pending" => &statements.cancel,
+                "processing" | "dead" if succeeds => &statements.supersede,
+                _ => continue,
+            };
+            has_deleted |= copy.state == "pending";
+            let asked = json!([self.on.id(copy.id)]);
+            self.ask(change.of(self.on.dialect()), &asked).await?;
+        }
+        Ok(has_deleted)
+    }
+
     /// On Postgres, a claim from a lane neither locks nor changes the row. So the lane is locked here, and before the row, which is the
     /// order in which relays take these locks.
     async fn take_from_lane(&mut self, target: &Target) -> Result<(), Error> {
@@ -126,22 +153,7 @@ impl Amending<'_, '_> {
             }
             Target::DedupKey { topic, key } => {
                 let queue = Queue::parse(topic);
-                let asked = json!([queue.topic, key, queue.subscriber]);
-                let mut row = self.lock_seen(queue, key).await?;
-                if row.is_none() {
-                    let sql = statements.find_by_dedup_key.of(dialect);
-                    row = self.rows(sql, &asked).await?.pop();
-                }
-                if row.is_none() && queue.is_published() {
-                    let copies = self
-                        .rows(statements.find_copies_by_key.of(dialect), &asked)
-                        .await?;
-                    // Subscribers may still have different messages with this key.
-                    row = copies
-                        .into_iter()
-                        .max_by_key(|row| (row.state == "pending", row.message_id));
-                }
-                (row, !queue.is_published())
+                (self.lock_by_key(queue, key).await?, !queue.is_published())
             }
         };
         // A single copy can be rescheduled by its own id or its subscriber's name.
@@ -164,20 +176,65 @@ impl Amending<'_, '_> {
         Ok((copies, is_whole))
     }
 
-    /// On MySQL, locks the row with this key by its id, if the transaction's snapshot has it. See [`dedup_keys`].
-    async fn lock_seen(&mut self, queue: Queue<&str>, key: &str) -> Result<Option<Locked>, Error> {
-        if self.on.dialect() != Dialect::Mysql {
-            return Ok(None);
+    /// Locks the row with this key, or else a copy with it, and fills `with_key`.
+    async fn lock_by_key(
+        &mut self,
+        queue: Queue<&str>,
+        key: &str,
+    ) -> Result<Option<Locked>, Error> {
+        let statements = self.outbox.by_text();
+        let dialect = self.on.dialect();
+        let takes_copies = queue.is_published() && matches!(self.amendment, Amendment::Cancel);
+        if dialect == Dialect::Mysql
+            && let Some(row) = self.lock_seen(queue, key, takes_copies).await?
+        {
+            return Ok(Some(row));
         }
-        let keys = json!([[queue.topic, key, queue.subscriber]]);
+        let asked = json!([queue.topic, key, queue.subscriber]);
+        let sql = statements.find_by_dedup_key.of(dialect);
+        let mut row = self.rows(sql, &asked).await?.pop();
+        if takes_copies || row.is_none() && queue.is_published() {
+            let sql = statements.find_copies_by_key.of(dialect);
+            let copies = self.rows(sql, &asked).await?;
+            // Subscribers may still have different messages with this key.
+            let newest = copies
+                .iter()
+                .max_by_key(|row| (row.state == "pending", row.message_id));
+            row = row.or(newest.cloned());
+            if takes_copies {
+                self.with_key = copies;
+            }
+        }
+        Ok(row)
+    }
+
+    /// On MySQL, locks the row with this key by its id, if the transaction's snapshot has it. See [`dedup_keys`].
+    async fn lock_seen(
+        &mut self,
+        queue: Queue<&str>,
+        key: &str,
+        takes_copies: bool,
+    ) -> Result<Option<Locked>, Error> {
+        let keys = json!([[queue.topic, key, 1]]);
         let verifies = transaction::is_verified(self.outbox, Dialect::Mysql);
         let seen = dedup_keys::seen(self.outbox, self.on, &keys, verifies).await?;
-        let Some(id) = seen.first() else {
+        let Some(named) = seen.iter().find(|row| row.subscriber == queue.subscriber) else {
             return Ok(None);
         };
-        let statements = self.outbox.by_text();
-        let asked = json!([id, key, queue.subscriber]);
-        Ok(self.rows(&statements.find_seen, &asked).await?.pop())
+        let find = &self.outbox.by_text().find_seen;
+        let asked = json!([self.on.id(named.id), key, named.subscriber]);
+        let row = self.rows(find, &asked).await?.pop();
+        if takes_copies && row.is_some() {
+            // The snapshot has all copies with the key, because they are older than the published row.
+            for copy in &seen {
+                if copy.id != named.id && copy.state != "delivered" {
+                    let asked = json!([self.on.id(copy.id), key, copy.subscriber]);
+                    let locked = self.rows(find, &asked).await?;
+                    self.with_key.extend(locked);
+                }
+            }
+        }
+        Ok(row)
     }
 
     /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.

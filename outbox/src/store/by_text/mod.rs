@@ -31,7 +31,7 @@ pub(crate) use self::{
         ASKING_THE_INBOX, Handled, advance, handled, is_free, keep_result, receive,
         stored_spellings,
     },
-    replace::{Predecessor, free_dedup_key, predecessor, replace},
+    replace::{Stage, predecessor, replace, supersede},
     settle::settle,
     transaction::verify_on_sqlite,
 };
@@ -130,8 +130,8 @@ macro_rules! statements {
 }
 
 statements!(
-    insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle, settle_and_keep,
-    settle_and_remember, predecessor, replace, free_dedup_key,
+    insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle,
+    settle_and_keep, settle_and_remember, predecessor, replace, free_dedup_key, supersede,
     stored_spellings, receive, received, keep_result, advance, is_free, #[cfg(feature = "testing")] waiting;
     mysql: written, untoken, seen_by_key, lock_seen, find_seen, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor;
     postgres: unwritten, from_lanes,

@@ -104,9 +104,14 @@ impl Inserts<'_, '_> {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
-        let asked = rows
-            .iter()
-            .map(|row| json!([self.on.id(row.id), row.topic, row.dedup_key]));
+        let asked = rows.iter().map(|row| {
+            json!([
+                self.on.id(row.id),
+                row.topic,
+                row.dedup_key,
+                u8::from(row.has_period())
+            ])
+        });
         let asked = Value::from_iter(asked).to_string();
         let found = self.on.ask("looking for duplicates", sql, Some(&asked));
         found.await?.iter().map(|row| existing_of(row)).collect()

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{
     super::{Dialect, Envelope, On, Prepared},
+    due_of,
     publish::{OVERHEAD, SMALL},
     read, unreadable,
 };
@@ -18,12 +20,23 @@ const REPLACING: &str = "replacing a message";
 #[derive(Debug)]
 pub(crate) struct Predecessor {
     pub(crate) id: Uuid,
-    /// Whether the message was never attempted, so that no handler or broker can have seen it.
-    pub(crate) is_untried: bool,
-    pub(crate) late_replacements: u32,
+    pub(crate) stage: Stage,
     /// How long the message has been due, or zero if it is not due yet.
     pub(crate) overdue: Duration,
     pub(crate) is_sealed: bool,
+}
+
+/// How far a predecessor has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Stage {
+    /// It was never attempted, so no handler or broker can have seen it.
+    Untried,
+    /// It waits for a further attempt.
+    Waiting,
+    /// It is in flight or dead. Or it is in a lane, where a row can be in flight although it is `pending`.
+    Other,
+    Delivered,
 }
 
 /// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends. `id` is the message that
@@ -39,28 +52,27 @@ pub(crate) async fn predecessor(
     let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
         return Ok(None);
     };
-    let (id, untried, late_replacements, overdue, sealed): (_, u8, _, i64, u8) = read(&row)?;
+    let (id, stage, overdue, sealed): (_, _, i64, u8) = read(&row)?;
     Ok(Some(Predecessor {
         id,
-        is_untried: untried == 1,
+        stage,
         is_sealed: sealed == 1,
-        late_replacements,
         overdue: Duration::from_micros(overdue.max(0).unsigned_abs()),
     }))
 }
 
-/// Gives a locked message the variant, key, payload, headers and expiry of the envelope.
+/// Gives a locked message the variant, key, payload, headers and expiry of the envelope, and its due time if that is a point in time.
 pub(crate) async fn replace(
     outbox: &Prepared,
     on: &mut On<'_>,
     id: Uuid,
     new: &Envelope,
-    late_replacements: u32,
 ) -> Result<(), Error> {
     let statements = outbox.by_text();
     let dialect = on.dialect();
     let variant = new.variant;
     let (expires_after, on_expiry, _) = new.options();
+    let (_, at) = due_of(dialect, new.due);
     let asked = json!([
         on.id(id),
         variant.version,
@@ -71,7 +83,7 @@ pub(crate) async fn replace(
         variant.share,
         expires_after,
         on_expiry,
-        late_replacements
+        at
     ]);
     let asked = asked.to_string();
     if dialect == Dialect::Mysql && asked.len() >= SMALL {
@@ -96,13 +108,19 @@ pub(crate) async fn replace(
     }
 }
 
-/// Clears the dedup key of a locked message, and changes nothing else.
-pub(crate) async fn free_dedup_key(
+/// Frees the dedup key of a locked message, and prevents any further attempt of it.
+pub(crate) async fn supersede(
     outbox: &Prepared,
     on: &mut On<'_>,
-    id: Uuid,
+    earlier: &Predecessor,
 ) -> Result<(), Error> {
-    let sql = outbox.by_text().free_dedup_key.of(on.dialect());
-    let asked = json!([on.id(id)]).to_string();
+    let statements = outbox.by_text();
+    let sql = match earlier.stage {
+        Stage::Untried | Stage::Waiting => &statements.cancel,
+        Stage::Other => &statements.supersede,
+        Stage::Delivered => &statements.free_dedup_key,
+    };
+    let asked = json!([on.id(earlier.id)]).to_string();
+    let sql = sql.of(on.dialect());
     on.ask(REPLACING, sql, &asked).await.map(drop)
 }

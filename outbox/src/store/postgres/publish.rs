@@ -11,7 +11,7 @@ use super::{
         Due, Envelope, Prepared, Published,
         publish::{Existing, Writer, write},
         row::Columns as _,
-        sql::{block, fill_state},
+        sql::{block, fill, fill_state},
     },
     Query,
     signals::{Notifying, Signals},
@@ -22,11 +22,13 @@ use crate::{
     error::{Context as _, Kind},
 };
 
-/// The INSERT statements for one row and for many. All but `one` and `many` are for rows that cannot conflict with an existing row.
+/// The INSERT statements for one row and for many. All but the first four are for rows that cannot conflict with an existing row.
 #[derive(Debug)]
 pub(super) struct Statements {
     one: Notifying,
     many: Notifying,
+    one_with_period: Notifying,
+    many_with_periods: Notifying,
     one_fresh: Notifying,
     many_fresh: Notifying,
     one_now: Notifying,
@@ -48,9 +50,21 @@ VALUES ('orders.placed', '{"order": 42}', 'delivered', clock_timestamp());
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals, captured: bool) -> Self {
         let insert = |sql: &str| render(&fill_state(sql, captured, "clock_timestamp()"));
+        let one = |condition| {
+            let sql = fill(block!("sql/publish.sql", one), "unless_held", condition);
+            Notifying::one_row(insert(&sql), signals)
+        };
+        let many = |condition| {
+            let sql = fill(block!("sql/publish.sql", many), "unless_held", condition);
+            Notifying::returning_ids(insert(&sql), signals)
+        };
         Self {
-            one: Notifying::one_row(insert(block!("sql/publish.sql", one)), signals),
-            many: Notifying::returning_ids(insert(block!("sql/publish.sql", many)), signals),
+            one: one("true"),
+            many: many("true"),
+            one_with_period: one("{{is_not_held($2, $10, $17)}}"),
+            many_with_periods: many(
+                "{{is_not_held(message.topic, message.dedup_key, message.window_ms)}}",
+            ),
             one_fresh: Notifying::one_row(insert(block!("sql/publish.sql", one_fresh)), signals),
             many_fresh: Notifying::all_rows(insert(block!("sql/publish.sql", many_fresh)), signals),
             one_now: Notifying::in_version(
@@ -174,9 +188,13 @@ impl Inserts<'_> {
 #[async_trait]
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
-        let query = match chunk {
+        let has_period = chunk.iter().any(|row| row.has_period());
+        let mut query = match chunk {
             [row] => self.query(
-                |sql| &sql.one,
+                |sql| match has_period {
+                    true => &sql.one_with_period,
+                    false => &sql.one,
+                },
                 chunk,
                 |query| {
                     bind_one(query, row)
@@ -185,7 +203,10 @@ impl Writer for Inserts<'_> {
                 },
             ),
             rows => self.query(
-                |sql| &sql.many,
+                |sql| match has_period {
+                    true => &sql.many_with_periods,
+                    false => &sql.many,
+                },
                 rows,
                 |query| {
                     bind_many(query, rows)
@@ -194,6 +215,10 @@ impl Writer for Inserts<'_> {
                 },
             ),
         };
+        if has_period {
+            // These statements read the table, so they must not keep a plan from when it was empty; see `planned_now`.
+            query = query.persistent(false);
+        }
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());
         ids.context("publishing")
@@ -210,15 +235,12 @@ impl Writer for Inserts<'_> {
     }
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
-        let keyed = chunk
-            .iter()
-            .filter_map(|row| Some((row.topic, row.dedup_key.as_deref()?)));
-        let (topics, keys): (Vec<_>, Vec<_>) = keyed.unzip();
         let query = super::planned_now(self.outbox, &self.outbox.postgres().publish.existing)
             .bind(column(chunk, |row| row.id))
-            .bind(topics)
-            .bind(keys)
-            .bind(own_ids(chunk));
+            .bind(column(chunk, |row| row.topic))
+            .bind(sparse(chunk, |row| row.dedup_key.as_deref()))
+            .bind(own_ids(chunk))
+            .bind(column(chunk, |row| row.has_period()));
         let rows = query.fetch_all(&mut *self.connection).await;
         let existing = rows.and_then(|rows| Existing::read(&rows));
         existing.context("looking for duplicates")

@@ -25,8 +25,8 @@ pub(super) struct Statements {
     returning: [Arc<str>; 2],
     /// The same statements without RETURNING, which makes SQLite create a temporary table.
     counting: [Arc<str>; 2],
-    /// The same statements for ids that a publisher chose, which subscribers' copies may have as their `message_id`.
-    with_own_ids: [Arc<str>; 2],
+    /// The same statements for chosen ids and for dedup keys with a period, which subscribers' copies may have.
+    unless_copied: [Arc<str>; 2],
     existing: Arc<str>,
 }
 
@@ -39,9 +39,10 @@ const PLAIN_CAPTURED: &str = r#"INSERT INTO "main"."outbox" ("topic", "payload",
 VALUES ('orders.placed', '{"order": 42}', 'delivered', {{now}});
 "#;
 
-/// The condition of `one_with_own_id`, for the statement `many`.
+/// The condition of `one_unless_copied`, for the statement `many`.
 const UNLESS_COPIED: &str = r#"NOT EXISTS (
-    SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies" WHERE copy.message_id = value->>0)"#;
+    SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies" WHERE copy.message_id = value->>0)
+    AND {{is_not_held(value->>1, value->>8, value->>15)}}"#;
 
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, captured: bool) -> Self {
@@ -53,8 +54,8 @@ impl Statements {
         Self {
             returning: [returning(one), returning(&many("true"))],
             counting: [counting(one), counting(&many("true"))],
-            with_own_ids: [
-                writing(block!("sql/publish.sql", one_with_own_id)),
+            unless_copied: [
+                writing(block!("sql/publish.sql", one_unless_copied)),
                 returning(&many(UNLESS_COPIED)),
             ],
             existing: render(block!("sql/publish.sql", existing)),
@@ -114,7 +115,7 @@ impl Inserts<'_> {
                     let has_variant = row.variant.sealed || row.variant.share != 0;
                     has_variant
                         || row.expires.is_some()
-                        || row.replaces
+                        || row.dedup_key.is_some()
                         || row.dedup_window_ms.is_some()
                 });
                 let rows = rows.iter().map(|row| {
@@ -151,8 +152,8 @@ impl Inserts<'_> {
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let statements = &self.outbox.sqlite().publish;
-        let query = match chunk.iter().any(|row| row.has_own_id) {
-            true => Self::bound(&statements.with_own_ids, chunk),
+        let query = match chunk.iter().any(|row| row.has_own_id || row.has_period()) {
+            true => Self::bound(&statements.unless_copied, chunk),
             false => Self::bound(&statements.returning, chunk),
         };
         let rows = query.fetch_all(&mut *self.connection).await;
@@ -169,9 +170,13 @@ impl Writer for Inserts<'_> {
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         let ids = chunk.iter().map(|row| json!(row.id));
-        let keyed = chunk
-            .iter()
-            .filter_map(|row| Some(json!([row.topic, row.dedup_key.as_deref()?])));
+        let keyed = chunk.iter().filter_map(|row| {
+            Some(json!([
+                row.topic,
+                row.dedup_key.as_deref()?,
+                row.has_period()
+            ]))
+        });
         let query = super::query(&self.outbox.sqlite().publish.existing)
             .bind(serde_json::Value::from_iter(ids).to_string())
             .bind(serde_json::Value::from_iter(keyed).to_string());

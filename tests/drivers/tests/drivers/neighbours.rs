@@ -1,5 +1,7 @@
 //! Other drivers do not harm the application's transactions either.
 
+use std::time::Duration;
+
 use diesel::{
     Connection as _, MysqlConnection, SqliteConnection, connection::SimpleConnection as _,
 };
@@ -64,7 +66,7 @@ async fn no_driver_publishes_after_sqlite_has_rolled_back() {
 #[ignore = "needs a server; run scripts/test"]
 async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
     let (db, task) = (Db::mariadb().await, Task::named("keyed"));
-    let keyed = task.publication().dedup_key("é🦀");
+    let keyed = task.publication().dedup_key("é🦀", Duration::ZERO);
     db.publish(&keyed).await;
     let connect = || MysqlConnection::establish(&db.url()).expect("connects");
     let (mut first, mut second) = (connect(), connect());
@@ -83,7 +85,8 @@ async fn a_duplicate_of_another_driver_blocks_no_publisher_on_mariadb() {
             })
             .expect("does not wait");
         // With snapshot isolation, a taken key locks the gap before it, which this key bounds.
-        db.publish(&task.publication().dedup_key("a")).await;
+        db.publish(&task.publication().dedup_key("a", Duration::ZERO))
+            .await;
     }
     db.remove().await;
 }
@@ -101,7 +104,7 @@ async fn a_publish_of_another_driver_starts_no_snapshot_on_mariadb() {
     request
         .batch_execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */")
         .expect("is set");
-    let keyed = task.publication().dedup_key("é🦀");
+    let keyed = task.publication().dedup_key("é🦀", Duration::ZERO);
     for (publication, is_duplicate) in [
         (task.publication(), false),
         (keyed.clone(), false),

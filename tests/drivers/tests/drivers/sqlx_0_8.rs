@@ -1,5 +1,7 @@
 //! sqlx 0.8, beside today's.
 
+use std::time::Duration;
+
 use outbox::publish::{Enlist, Enlisted};
 use outbox_tests::{
     Db,
@@ -138,7 +140,10 @@ async fn a_publish_announces_its_route_as_with_the_current_sqlx() {
 #[ignore = "needs a server; run scripts/test"]
 async fn a_lock_timeout_on_mariadb_is_retryable() {
     let (db, task) = (Db::mariadb().await, Task::named(TEXT));
-    let (keyed, mut holder) = (task.publication().dedup_key("one"), db.begin().await);
+    let (keyed, mut holder) = (
+        task.publication().dedup_key("one", Duration::ZERO),
+        db.begin().await,
+    );
     db.outbox()
         .publish(&keyed, &mut holder)
         .await

@@ -60,16 +60,16 @@ macro_rules! story {
             assert_eq!(again.fate, Fate::Duplicate { id, state });
             let keyed = Task::named("keyed");
             let first = $ask!(tx, |tx| {
-                keyed.publication().dedup_key(TEXT).expires_in(AN_HOUR).publish(tx)
+                keyed.publication().dedup_key(TEXT, Duration::ZERO).expires_in(AN_HOUR).publish(tx)
             });
             let first = first.expect("publishes");
             assert_eq!(first.fate, Fate::New);
-            let second = $ask!(tx, |tx| keyed.publication().dedup_key(TEXT).publish(tx));
+            let second = $ask!(tx, |tx| keyed.publication().dedup_key(TEXT, Duration::ZERO).publish(tx));
             let there = Fate::Duplicate { id: first.id, state };
             assert_eq!(second.expect("publishes").fate, there);
-            let third = $ask!(tx, |tx| keyed.publication().dedup_key("replaced").replace(tx));
+            let third = $ask!(tx, |tx| keyed.publication().replace("replaced", tx));
             let id = third.expect("publishes").id();
-            let replaced = $ask!(tx, |tx| task.publication().dedup_key("replaced").replace(tx));
+            let replaced = $ask!(tx, |tx| task.publication().replace("replaced", tx));
             assert_eq!(replaced.expect("replaces"), outbox::publish::Replacement::Replaced { id });
             let seen = $ask!(enlisted tx, |tx| testing::undelivered::<Task>(tx)).expect("reads");
             assert_eq!((seen[2].id, &*seen[2].name), (id, TEXT));
@@ -105,6 +105,33 @@ macro_rules! story {
         let moved = "expires_after_ms = 3600000 AND expires_from = available_at AND available_at > created_at";
         assert_eq!(db.count(moved).await, 1);
         db.execute(&format!("DELETE FROM outbox WHERE {moved}")).await;
+
+        // `replace` moves a time, and supersedes a message that has failed.
+        let later = std::time::SystemTime::now() + AN_HOUR;
+        let earlier = $in_tx!(&db, true, |tx| {
+            $ask!(tx, |tx| task.publication().replace("latest", tx)).expect("publishes");
+            $ask!(tx, |tx| task.publication().at(later).replace("latest", tx)).expect("replaces").id()
+        });
+        let latest = "dedup_key = 'latest'";
+        assert_eq!(db.count(&format!("{latest} AND available_at > created_at")).await, 1);
+        db.execute(&format!("UPDATE outbox SET attempts = 1 WHERE {latest}")).await;
+        let second = $in_tx!(&db, true, |tx| { $ask!(tx, |tx| task.publication().replace("latest", tx)).expect("replaces") });
+        assert_eq!(second, outbox::publish::Replacement::Superseded { id: second.id(), earlier });
+        assert!(db.row(earlier).await.is_none());
+
+        // A subscriber's delivered copy holds its key against a period, but not against a period of zero.
+        let delivered = "subscriber = 'mailer', message_id = id, copies = 2, state = 'delivered'";
+        db.execute(&format!("UPDATE outbox SET {delivered} WHERE {latest}")).await;
+        let is_told = !db.has_snapshot_isolation().await;
+        $in_tx!(&db, false, |tx| {
+            let again = $ask!(tx, |tx| task.publication().dedup_key("latest", AN_HOUR).publish(tx)).expect("publishes");
+            assert_eq!(again.fate == Fate::Duplicate { id: second.id(), state: MessageState::Delivered }, is_told);
+        });
+        $in_tx!(&db, false, |tx| {
+            let again = $ask!(tx, |tx| task.publication().dedup_key("latest", Duration::ZERO).publish(tx));
+            assert_eq!(again.expect("publishes").fate, Fate::New);
+        });
+        db.execute(&format!("DELETE FROM outbox WHERE {latest}")).await;
 
         // A relay that hardly ever polls hears of the commit.
         let recorder = Recorder::succeeding();

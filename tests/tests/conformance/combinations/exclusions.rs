@@ -1,6 +1,6 @@
 //! The manual's table of features that exclude each other is true, and lists every pair of publish options that is refused.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use outbox::Error;
 use outbox_tests::{Db, keys::Keys, on_every_database, wait::secs};
@@ -12,7 +12,7 @@ on_every_database!(the_manual_lists_the_features_that_exclude_each_other);
 
 const PAGE: &str = include_str!("../../../../outbox/docs/reference/combinations.md");
 
-const OPTIONS: [&str; 10] = [
+const OPTIONS: [&str; 12] = [
     "ordered topic",
     "change data capture",
     "`replace`",
@@ -21,6 +21,8 @@ const OPTIONS: [&str; 10] = [
     "delay",
     "expiry",
     "own id",
+    "dedup key",
+    "dedup period of zero",
     "dedup window",
     "seal",
 ];
@@ -39,20 +41,23 @@ async fn publish(db: &Db, options: [&str; 2]) -> Result<(), Error> {
         "ann",
         1,
     );
-    let mut publication = message.start().to(&outbox).dedup_key("one");
+    let mut publication = message.start().to(&outbox);
     for option in options {
         publication = match option {
             "delay" => publication.delay(secs(60)),
             "expiry" => publication.expires_in(secs(60)),
             "own id" => publication.id(Uuid::now_v7()),
-            "dedup window" => publication.dedup_window(secs(60)),
+            "dedup key" => publication.dedup_key("one", secs(60)),
+            "dedup period of zero" => publication.dedup_key("one", Duration::ZERO),
+            "dedup window" if has("`replace`") => publication.dedup_window(secs(60)),
+            "dedup window" => publication.id(Uuid::now_v7()).dedup_window(secs(60)),
             _ => publication,
         };
     }
     let mut tx = db.begin().await;
     let result = async {
         let id = match has("`replace`") {
-            true => publication.replace(&mut tx).await?.id(),
+            true => publication.replace("one", &mut tx).await?.id(),
             false => publication.publish(&mut tx).await?.id,
         };
         if has("`reschedule`") {

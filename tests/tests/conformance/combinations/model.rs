@@ -24,6 +24,8 @@ pub(super) struct Row {
     pub(super) key: Option<&'static str>,
     pub(super) dedup_key: Option<&'static str>,
     pub(super) window: Option<u64>,
+    /// Whether the dedup key has a period of zero.
+    pub(super) ends_with_delivery: bool,
     pub(super) due_at: u64,
     pub(super) expires_at: Option<u64>,
     pub(super) forgotten_at: Option<u64>,
@@ -71,6 +73,19 @@ impl Model {
         is_new
     }
 
+    /// Whether subscribers' copies make a publish with a period a duplicate.
+    pub(super) fn is_held(&self, new: &Row) -> bool {
+        let holders = Vec::from_iter(self.rows.iter().filter(|row| {
+            (row.topic, row.dedup_key) == (new.topic, new.dedup_key)
+                && row.copy_for.is_some()
+                && row.state != State::Dead
+        }));
+        new.window.is_some()
+            && !holders.is_empty()
+            && (holders.iter().any(|row| row.state == State::Delivered)
+                || holders.len() == self.subscribers(new.topic).len())
+    }
+
     /// Whether a subscriber's earlier copy could be delivered either before or after the fan-out of a message with its dedup key.
     pub(super) fn has_race(&self) -> bool {
         let mut copies = self
@@ -97,10 +112,17 @@ impl Model {
                 continue;
             }
             for reader in subscribers {
-                self.publish(Row {
+                let copy = Row {
                     copy_for: Some(reader),
                     ..row.clone()
-                });
+                };
+                for earlier in &mut self.rows {
+                    let yields = copy.ends_with_delivery || earlier.state == State::Dead;
+                    if yields && earlier.repeats(&copy) {
+                        earlier.dedup_key = None;
+                    }
+                }
+                self.publish(copy);
             }
         }
         let mut blocked = BTreeSet::new();
@@ -132,6 +154,7 @@ impl Model {
             return;
         }
         row.state = State::Delivered;
+        row.dedup_key = row.dedup_key.filter(|_| !row.ends_with_delivery);
         row.forgotten_at = row
             .window
             .filter(|_| !self.keeps_delivered)

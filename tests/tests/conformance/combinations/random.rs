@@ -167,6 +167,7 @@ impl<'d> Service<'d> {
                 .filter(|_| order_of(topic).is_none() && !is_sql);
             let expiry = self.maybe(6, &[20, 70]).filter(|_| !is_sql);
             let dedup_key = self.maybe(3, &["one", "two"]);
+            let window = self.maybe(2, &[30, 90]).filter(|_| dedup_key.is_some());
             let due_at = now + delay.unwrap_or(0);
             let row = Row {
                 number,
@@ -174,7 +175,8 @@ impl<'d> Service<'d> {
                 copy_for: None,
                 key: Some(key),
                 dedup_key,
-                window: self.maybe(2, &[30, 90]).filter(|_| dedup_key.is_some()),
+                window,
+                ends_with_delivery: !is_sql && window.is_none(),
                 due_at,
                 expires_at: expiry.map(|after| due_at + after),
                 forgotten_at: None,
@@ -204,13 +206,13 @@ impl<'d> Service<'d> {
                 publication = publication.expires_in(minutes(after));
             }
             if let Some(key) = dedup_key {
-                publication = publication.dedup_key(key);
-            }
-            if let Some(window) = row.window {
-                publication = publication.dedup_window(minutes(window));
+                publication = publication.dedup_key(key, minutes(row.window.unwrap_or(0)));
             }
             let published = publication.publish(&mut tx).await.expect("publishes");
-            assert_eq!(!published.is_duplicate(), self.model.publish(row));
+            // With snapshot isolation, a publisher does not look at the copies.
+            let is_held = self.model.is_held(&row) && !db.has_snapshot_isolation().await;
+            let is_new = !is_held && self.model.publish(row);
+            assert_eq!(!published.is_duplicate(), is_new);
         }
         tx.commit().await;
     }

@@ -132,7 +132,7 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
             1 => drop(outbox.reschedule(by_key, secs(60), &mut tx).await.expect("puts off")),
             2 => {
                 let again = Task::named("again");
-                let again = again.publication().dedup_key("chosen");
+                let again = again.publication().dedup_key("chosen", Duration::ZERO);
                 let published = outbox.publish(&again, &mut tx).await.expect("is there");
                 assert_ne!(published.fate, Fate::New);
             }

@@ -1,5 +1,7 @@
 //! Topics and dedup keys are compared as bytes, whatever the database's collation is, and even if that collation changes.
 
+use std::time::Duration;
+
 use outbox::publish::Fate;
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -98,7 +100,9 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
         let mut tx = after.begin().await;
         for n in (1..3_000).step_by(100) {
             let order = Order { lines: Vec::new() };
-            let order = order.publication().dedup_key(format!("k.{n}"));
+            let order = order
+                .publication()
+                .dedup_key(format!("k.{n}"), Duration::ZERO);
             let published = after.outbox().publish(&order, &mut tx).await;
             let fate = published.expect("publishes").fate;
             assert!(matches!(fate, Fate::Duplicate { .. }), "{n}, {upgraded}");

@@ -118,7 +118,7 @@ async fn run(db: Db, length: Duration, published: Arc<AtomicU64>, surfaced: Arc<
                     // Every second message has a unique dedup key.
                     let publication = task.publication();
                     let publication = match number % 2 {
-                        0 => publication.dedup_key(format!("{n}-{number}")),
+                        0 => publication.dedup_key(format!("{n}-{number}"), Duration::ZERO),
                         _ => publication,
                     };
                     match outbox.publish(&publication, &mut tx).await {

@@ -1,5 +1,7 @@
 //! Behaviour specific to MySQL and MariaDB: server versions, limits, SQL modes and implicit commits.
 
+use std::time::Duration;
+
 use outbox::{HandlerError, Relay, publish::Fate};
 use outbox_tests::{
     Call, Db, Recorder, Server, Tx,
@@ -180,7 +182,10 @@ async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
         let mut tx = in_session(&db, session).await;
         let task = Task::named("naïve 🦀 \\ ' \"");
         let key = format!("Key {n} ");
-        let keyed = task.publication().dedup_key(key.as_str()).header("a", "ü");
+        let keyed = task
+            .publication()
+            .dedup_key(key.as_str(), Duration::ZERO)
+            .header("a", "ü");
         let first = outbox.publish(&keyed, &mut tx).await.expect(session);
         let again = outbox.publish(&keyed, &mut tx).await.expect(session);
         assert!(
@@ -191,7 +196,7 @@ async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
         let trimmed = format!("Key {n}");
         let lower = format!("key {n} ");
         for other in [trimmed, lower] {
-            let other = task.publication().dedup_key(other);
+            let other = task.publication().dedup_key(other, Duration::ZERO);
             let other = outbox.publish(&other, &mut tx).await.expect(session);
             assert_eq!(other.fate, Fate::New, "{session}");
         }
@@ -220,7 +225,10 @@ async fn a_non_strict_sql_mode_truncates_nothing(db: Db) {
     let published = db
         .outbox()
         .publish(
-            &task.publication().key(key.as_str()).dedup_key(key.as_str()),
+            &task
+                .publication()
+                .key(key.as_str())
+                .dedup_key(key.as_str(), Duration::ZERO),
             &mut tx,
         )
         .await

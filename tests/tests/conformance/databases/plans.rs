@@ -295,7 +295,11 @@ async fn fill(db: &Db, name: &str, rows: usize, analyze: &str) {
 async fn operate(db: &Db, name: &str) {
     let outbox = db.outbox();
     let order = Order { lines: Vec::new() };
-    let again = |n: usize| order.publication().dedup_key(format!("{name}-{n}"));
+    let again = |n: usize| {
+        order
+            .publication()
+            .dedup_key(format!("{name}-{n}"), secs(60))
+    };
     let mut tx = db.begin().await;
     let published = outbox.publish(&again(1), &mut tx).await.expect("publishes");
     let Fate::Duplicate { id, .. } = published.fate else {

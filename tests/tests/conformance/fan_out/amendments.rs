@@ -1,5 +1,7 @@
 //! A published id or a dedup key reaches all copies of a message.
 
+use std::time::Duration;
+
 use outbox::{
     Delivery, HandlerError, Publish,
     operator::{Cancellation, MessageRef, Rescheduling},
@@ -69,7 +71,13 @@ async fn a_cancel_removes_all_copies(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team);
     let by_id = db.publish(&Task::named("by id")).await;
-    publish(&db, &Task::named("by key").publication().dedup_key("k")).await;
+    publish(
+        &db,
+        &Task::named("by key")
+            .publication()
+            .dedup_key("k", Duration::ZERO),
+    )
+    .await;
     db.publish(&Task::named("stays")).await;
     fan_out(&db).await;
     assert_eq!(cancel(&db, &by_id).await, Cancellation::Cancelled);
@@ -93,13 +101,19 @@ async fn a_reschedule_moves_all_copies(db: Db) {
 async fn a_message_that_one_subscriber_has_handled_is_running(db: Db) {
     subscribe(&db).await;
     let team = Team::succeeding();
-    let published = publish(&db, &Task::named("one").publication().dedup_key("k")).await;
+    let published = publish(
+        &db,
+        &Task::named("one")
+            .publication()
+            .dedup_key("k", Duration::ZERO),
+    )
+    .await;
     drained(&relay!(db, MAILER, team)).await;
+    assert_eq!(cancel(&db, &published).await, Cancellation::Running);
     for message in [
         MessageRef::from(&published),
         MessageRef::dedup_key::<Task>("k"),
     ] {
-        assert_eq!(cancel(&db, message.clone()).await, Cancellation::Running);
         assert_eq!(postpone(&db, message).await, Rescheduling::Running);
     }
     drained(&relay!(db, SEARCH, team)).await;
@@ -190,7 +204,13 @@ async fn a_cancel_finds_copies_that_are_newer_than_its_snapshot(db: Db) {
     for tx in &mut transactions {
         tx.execute("SELECT count(*) FROM outbox").await;
     }
-    publish(&db, &Task::named("newer").publication().dedup_key("k")).await;
+    publish(
+        &db,
+        &Task::named("newer")
+            .publication()
+            .dedup_key("k", Duration::ZERO),
+    )
+    .await;
     fan_out(&db).await;
     let messages = [
         MessageRef::from(&published),

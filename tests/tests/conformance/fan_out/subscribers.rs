@@ -19,7 +19,7 @@ use outbox_tests::{
     recorder::{TASK, Task},
     relay,
     team::{ALL, MAILER, Mailer, PLAIN, Search, Team, once},
-    wait::{LONG, secs, within},
+    wait::{LONG, within},
     worker::{Settings, Workers},
 };
 use uuid::Uuid;
@@ -41,7 +41,6 @@ on_every_database! {
         dead_letters_of_an_unnamed_handler_report_the_plain_topic,
         a_subscriber_that_joins_during_publishing_receives_the_messages,
         a_message_whose_fan_out_fails_does_not_block_others,
-        a_dedup_key_applies_to_each_subscriber,
         nothing_is_kept_for_an_unnamed_handler_that_never_existed,
         upgraded_tables_keep_copies_for_an_unnamed_handler,
         copies_keep_the_published_id_in_a_table_with_a_custom_name,
@@ -246,43 +245,6 @@ async fn a_message_whose_fan_out_fails_does_not_block_others(db: Db) {
     eventually(LONG, async || relay.health(), |health| !troubled(health)).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(counts.delivered, 180, "{counts:?}");
-}
-
-async fn a_dedup_key_applies_to_each_subscriber(db: Db) {
-    let later =
-        || Recorder::new(|_| async { Err(HandlerError::retry_after(secs(3_600), "later")) });
-    let teams = [
-        Team {
-            mailer: Mailer(later()),
-            ..Team::succeeding()
-        },
-        // The unnamed handler receives the original messages, whereas subscribers receive copies.
-        Team {
-            plain: later(),
-            ..Team::succeeding()
-        },
-    ];
-    for (team, slow) in teams.iter().zip([0, 2]) {
-        let relay = relay!(db, ALL, team);
-        let publish = async |name: &str| {
-            let mut tx = db.begin().await;
-            let task = Task::named(name);
-            let publication = task.publication().dedup_key(format!("order-{slow}"));
-            let published = publication.to(&db.outbox()).publish(&mut tx).await;
-            tx.commit().await;
-            published.expect("publishes")
-        };
-        assert!(!publish("first").await.is_duplicate());
-        assert!(publish("again").await.is_duplicate());
-        drained(&relay).await;
-        // The slow subscriber still has the first message.
-        assert!(!publish("second").await.is_duplicate());
-        drained(&relay).await;
-        let mut expected = [(); 3].map(|()| once(&["first", "second"]));
-        expected[slow] = once(&["first"]);
-        assert_eq!(team.starts(), expected);
-    }
-    assert_eq!(db.count("1 = 1").await, 2);
 }
 
 #[outbox::message(topic = "lab.task", version = 2, from = Task)]

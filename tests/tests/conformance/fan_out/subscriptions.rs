@@ -334,7 +334,10 @@ async fn retained_messages_are_replayed_once(db: Db) {
     let publish = async |name: &str, delay: u64| {
         let mut tx = db.begin().await;
         let task = Task::named(name);
-        let publication = task.publication().dedup_key("the same").delay(secs(delay));
+        let publication = task
+            .publication()
+            .dedup_key(name, secs(60))
+            .delay(secs(delay));
         let published = publication.to(&db.outbox()).publish(&mut tx).await;
         tx.commit().await;
         assert!(!published.expect("publishes").is_duplicate());
@@ -342,8 +345,6 @@ async fn retained_messages_are_replayed_once(db: Db) {
     publish("keyed", 0).await;
     drained(&keeping).await;
     assert_eq!(db.count("state = 'delivered'").await, 12);
-    // Each subscriber has one message with this key.
-    publish("repeated", 0).await;
     db.publish(&Task::named("waits")).await;
     assert!(pause(&db, "lab.task@search").await);
     drained(&relay).await;

@@ -93,7 +93,7 @@ async fn publish(db: &Db, account: i64, round: usize, tx: &mut Tx) -> Result<(),
         1 => drop(outbox.publish_all([&paid, &paid], tx).await?),
         2 => _ = outbox.publish(&Booked { account }, tx).await?,
         3 => {
-            let keyed = paid.publication().dedup_key(key).dedup_window(HARDLY_EVER);
+            let keyed = paid.publication().dedup_key(key, HARDLY_EVER);
             outbox.publish(&keyed, tx).await?;
         }
         4 => {
@@ -101,7 +101,7 @@ async fn publish(db: &Db, account: i64, round: usize, tx: &mut Tx) -> Result<(),
             outbox.publish(&with_id, tx).await?;
         }
         5 => {
-            reminder.dedup_key(&key).replace(tx).await?;
+            reminder.replace(&key, tx).await?;
             let by_key = MessageRef::dedup_key::<Reminder>(key);
             let _ = outbox.reschedule(by_key, HARDLY_EVER, tx).await?;
         }

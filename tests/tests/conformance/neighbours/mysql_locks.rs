@@ -1,5 +1,7 @@
 //! What a publisher locks on MySQL and MariaDB. Each of the manual's statements about that has a test here, or in `dedup_races`.
 
+use std::time::Duration;
+
 use outbox::{
     Delivery, State,
     operator::{Cancellation, MessageRef, Rescheduling},
@@ -13,7 +15,7 @@ use outbox_tests::{
 };
 use sqlx::AssertSqlSafe;
 
-use crate::support::{drained, rows_at};
+use crate::support::{drained, insert, rows_at};
 
 on_every_database! {
     snapshots: [
@@ -80,7 +82,7 @@ async fn blocks(db: &Db, topics: &[&str]) -> bool {
 
 async fn publish(db: &Db, key: &str, tx: &mut Tx) -> Fate {
     let task = Task::named("keyed");
-    let keyed = task.publication().dedup_key(key);
+    let keyed = task.publication().dedup_key(key, HARDLY_EVER);
     let published = db.outbox().publish(&keyed, tx).await;
     published.expect("publishes").fate
 }
@@ -117,7 +119,7 @@ async fn a_new_key_that_is_repeated_blocks_no_other_publisher(db: Db) {
     let task = Task::named("keyed");
     for (level, key) in LEVELS.into_iter().zip(["b", "a"]) {
         let mut tx = begin_at(&db, level).await;
-        let keyed = vec![task.publication().dedup_key(key); 3];
+        let keyed = vec![task.publication().dedup_key(key, Duration::ZERO); 3];
         let published = db.outbox().publish_all(keyed, &mut tx).await;
         let published = published.expect("publishes");
         assert!(!published[0].is_duplicate());
@@ -134,7 +136,7 @@ async fn changing_a_message_by_its_key_blocks_no_other_publisher(db: Db) {
     let by_key = || MessageRef::dedup_key::<Task>("key");
     for level in LEVELS {
         let mut tx = begin_at(&db, level).await;
-        let replaced = task.publication().dedup_key("key").replace(&mut tx).await;
+        let replaced = task.publication().replace("key", &mut tx).await;
         assert!(matches!(
             replaced,
             Ok(outbox::publish::Replacement::Replaced { .. })
@@ -224,7 +226,8 @@ async fn a_fan_out_of_a_duplicate_does_not_wait_for_the_subscribers_handler(db: 
     commit_key(&db, "key").await;
     let (call, mut tx) = (recorder.started(1).await.remove(0), db.begin().await);
     call.delivery.settle_in(&mut tx).await.expect("settles");
-    commit_key(&db, "key").await;
+    // Plain SQL does not look at the copies, so the fan-out has to drop the repeat.
+    insert(&db, "repeated", &[("dedup_key", "'key'")]).await;
     rows_at(&db, "lab.task", 0).await;
     tx.commit().await;
     gate.open();

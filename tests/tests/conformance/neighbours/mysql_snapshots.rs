@@ -1,6 +1,8 @@
 //! Dedup keys and the snapshot of the application's transaction. With `innodb_snapshot_isolation`, MariaDB fails a transaction that
 //! locks a row which is newer than its snapshot. These applications never read, so only the library could start one.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use outbox::{
     operator::{Cancellation, MessageRef, Rescheduling},
@@ -37,14 +39,17 @@ async fn place_order(db: &Db) -> Tx {
 
 async fn is_duplicate(db: &Db, key: &str, tx: &mut Tx) -> bool {
     let task = Task::named("keyed");
-    let keyed = task.publication().dedup_key(key).to(&db.outbox());
+    let keyed = task
+        .publication()
+        .dedup_key(key, HARDLY_EVER)
+        .to(&db.outbox());
     keyed.publish(tx).await.expect("publishes").is_duplicate()
 }
 
 async fn replace(db: &Db, key: &str, tx: &mut Tx) -> Replacement {
     let task = Task::named("newer");
-    let keyed = task.publication().dedup_key(key).to(&db.outbox());
-    keyed.replace(tx).await.expect("replaces")
+    let publication = task.publication().to(&db.outbox());
+    publication.replace(key, tx).await.expect("replaces")
 }
 
 /// Runs `call` in a second request, while the first one has published the key and not yet committed.
@@ -105,7 +110,8 @@ async fn a_request_can_update_a_contended_row_after_a_call_with_a_dedup_key(db: 
             0 => !is_duplicate(&db, "key", &mut tx).await,
             1 => is_duplicate(&db, "key", &mut tx).await,
             2 => {
-                let keyed = ["key", "new", "new"].map(|key| task.publication().dedup_key(key));
+                let keyed = ["key", "new", "new"]
+                    .map(|key| task.publication().dedup_key(key, Duration::ZERO));
                 let published = outbox.publish_all(keyed, &mut tx).await.expect("publishes");
                 let duplicates = published.iter().map(outbox::Published::is_duplicate);
                 duplicates.eq([true, false, true])

@@ -52,11 +52,10 @@ async fn nothing_is_written_after_sqlite_has_rolled_the_transaction_back(db: Db)
     let ignored = tx.execute("INSERT INTO orders VALUES (2), (1)").await;
     ignored.expect_err("rolls the transaction back");
 
-    let keyed = task.publication().dedup_key("key");
     let inbox = Inbox::new("shop");
     for refused in [
         outbox.publish(&task, &mut tx).await.err(),
-        keyed.replace(&mut tx).await.err(),
+        task.publication().replace("key", &mut tx).await.err(),
         outbox.cancel(later, &mut tx).await.err(),
         outbox.reschedule(later, millis(0), &mut tx).await.err(),
         inbox.receive("one", &mut tx).await.err(),

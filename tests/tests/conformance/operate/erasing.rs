@@ -1,5 +1,7 @@
 //! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
+use std::time::Duration;
+
 use outbox::operator::{Correction, Erased, MessageRef, Standing};
 use outbox_tests::{
     Db, each, on_every_database,
@@ -146,8 +148,12 @@ async fn erase_keeps_pending_messages_unless_asked(db: Db) {
 async fn a_short_key_erases_only_the_journal_entries_that_name_it(db: Db) {
     let outbox = db.outbox().operated_by("ann");
     for key in ["invoice-172", "invoice-7", "77", "7"] {
-        db.publish(&Task::named("other").publication().dedup_key(key))
-            .await;
+        db.publish(
+            &Task::named("other")
+                .publication()
+                .dedup_key(key, Duration::ZERO),
+        )
+        .await;
         let mut tx = db.begin().await;
         let message = MessageRef::dedup_key::<Task>(key);
         outbox.cancel(message, &mut tx).await.expect("cancels");

@@ -1,5 +1,7 @@
 //! Dedup keys and cancellations of ordered messages.
 
+use std::time::Duration;
+
 use outbox::{
     HandlerError, Outbox,
     operator::{Cancellation, MessageRef},
@@ -36,7 +38,7 @@ async fn cancel(db: &Db, message: impl Into<MessageRef>) -> Cancellation {
 
 async fn a_duplicate_is_skipped_and_a_cancelled_message_frees_its_key(db: Db) {
     let publish = async |number, key| {
-        db.publish(&change(number).publication().dedup_key(key))
+        db.publish(&change(number).publication().dedup_key(key, Duration::ZERO))
             .await
     };
     assert!(!publish(1, "first").await.is_duplicate());

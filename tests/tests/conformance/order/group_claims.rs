@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use outbox::{Delivery, HandlerError, Router, State, relay::RelayHandle};
@@ -113,7 +114,10 @@ fn numbers(recorder: &Recorder, name: &str) -> Vec<i64> {
 /// Publishes these events, and changes the first of them before the commit.
 async fn publish_changed(db: &Db, steps: &[Step], change: &str) {
     let mut tx = db.begin().await;
-    let (first, outbox) = (steps[0].publication().dedup_key("changed"), db.outbox());
+    let (first, outbox) = (
+        steps[0].publication().dedup_key("changed", Duration::ZERO),
+        db.outbox(),
+    );
     first.to(&outbox).publish(&mut tx).await.expect("publishes");
     outbox
         .publish_all(&steps[1..], &mut tx)

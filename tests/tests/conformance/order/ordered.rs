@@ -491,7 +491,7 @@ async fn unsupported_options_on_an_ordered_message_are_rejected(db: Db) {
     };
     let mut tx = db.begin().await;
     let delayed = change.publication().delay(millis(1)).publish(&mut tx).await;
-    let replaced = change.publication().dedup_key("a").replace(&mut tx).await;
+    let replaced = change.publication().replace("a", &mut tx).await;
     for refused in [delayed.map(drop), replaced.map(drop)] {
         let refused = refused.expect_err("is refused");
         assert!(refused.to_string().contains("ordered"), "{refused}");

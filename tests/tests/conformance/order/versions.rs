@@ -82,10 +82,7 @@ async fn calls_that_worked_without_the_inherited_order_only_warn(db: Db) {
         let (db, recorder) = (db.reopened().await, Recorder::succeeding());
         let mut tx = db.begin().await;
         for step in [7, 1] {
-            let replaced = heir(step)
-                .publication()
-                .dedup_key("latest")
-                .replace(&mut tx);
+            let replaced = heir(step).publication().replace("latest", &mut tx);
             replaced.await.expect("replaces");
         }
         tx.commit().await;

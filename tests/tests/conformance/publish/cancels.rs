@@ -103,7 +103,7 @@ async fn a_message_is_cancelled_by_its_dedup_key(db: Db) {
         let task = Task::named("task");
         let publication = outbox::Publish::publication(&task)
             .delay(secs(3_600))
-            .dedup_key(key);
+            .dedup_key(key, Duration::ZERO);
         let published = db.outbox().publish(&publication, &mut tx).await;
         tx.commit().await;
         published.expect("publishes")

@@ -1,5 +1,7 @@
 //! Change data capture: a reader of the change stream sees each message once, and none of the changes that relays make.
 
+use std::time::Duration;
+
 use outbox::{Outbox, Router};
 use outbox_tests::{
     Db, Recorder, Server,
@@ -79,7 +81,7 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
     let keyed = Task::named("keyed");
     for fresh in [true, false] {
         let publication = outbox::Publish::publication(&keyed)
-            .dedup_key("once")
+            .dedup_key("once", Duration::from_millis(1))
             .to(&outbox);
         let published = publication.publish(&mut tx).await.expect("publishes");
         assert_eq!(published.fate == outbox::publish::Fate::New, fresh);
@@ -116,13 +118,10 @@ async fn captured_messages_are_purged(db: Db) {
         .await
         .expect("publishes");
     tx.commit().await;
-    let purge = |age: std::time::Duration| each!(db, pool => outbox.purge(pool)).delivered(age);
+    let purge = |age: Duration| each!(db, pool => outbox.purge(pool)).delivered(age);
     let kept = purge(LONG * 10).run().await.expect("purges");
     assert_eq!((kept, db.count("1 = 1").await), (0, 20), "too young");
-    let purged = purge(std::time::Duration::ZERO)
-        .run()
-        .await
-        .expect("purges");
+    let purged = purge(Duration::ZERO).run().await.expect("purges");
     assert_eq!((purged, db.count("1 = 1").await), (20, 0));
 }
 

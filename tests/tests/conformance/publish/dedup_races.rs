@@ -1,5 +1,7 @@
 //! Two transactions that publish the same dedup keys or ids concurrently. SQLite has a single writer, so it has no such race.
 
+use std::time::Duration;
+
 use outbox::publish::Fate;
 use outbox_tests::{
     Db, on_every_database,
@@ -38,7 +40,7 @@ async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
     let mut winner = db.begin().await;
     Task::named("first")
         .publication()
-        .dedup_key("once")
+        .dedup_key("once", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut winner)
         .await
@@ -48,7 +50,7 @@ async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
     let second = Task::named("second");
     let error = second
         .publication()
-        .dedup_key("once")
+        .dedup_key("once", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut loser)
         .await
@@ -67,7 +69,10 @@ async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     // The snapshot is taken here, before the first transaction commits.
     assert_eq!(later.scalar("SELECT count(*) FROM outbox").await, 0);
     let task = Task::named("first");
-    let publication = task.publication().dedup_key("once").to(&db.outbox());
+    let publication = task
+        .publication()
+        .dedup_key("once", Duration::ZERO)
+        .to(&db.outbox());
     let mut first = db.begin().await;
     let published = publication.clone().publish(&mut first).await;
     let id = published.expect("publishes").id;
@@ -160,7 +165,7 @@ async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {
         let task = Task::named("first");
         let winner = task
             .publication()
-            .dedup_key(key)
+            .dedup_key(key, Duration::ZERO)
             .to(&db.outbox())
             .publish(&mut first)
             .await
@@ -173,7 +178,7 @@ async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {
                 let task = Task::named("second");
                 let published = task
                     .publication()
-                    .dedup_key(key)
+                    .dedup_key(key, Duration::ZERO)
                     .to(&db.outbox())
                     .publish(&mut second)
                     .await;
@@ -215,7 +220,11 @@ async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {
 
 async fn two_dedup_keys_in_opposite_order_do_not_hang(db: Db) {
     let task = Task::named("crossed");
-    let with_key = |key: &str| task.publication().dedup_key(key).to(&db.outbox());
+    let with_key = |key: &str| {
+        task.publication()
+            .dedup_key(key, Duration::ZERO)
+            .to(&db.outbox())
+    };
     let (mut first, mut second) = (db.begin().await, db.begin().await);
     with_key("a").publish(&mut first).await.expect("publishes");
     with_key("b").publish(&mut second).await.expect("publishes");

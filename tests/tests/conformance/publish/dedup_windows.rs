@@ -34,10 +34,12 @@ const DAY: Duration = secs(86_400);
 /// Publishes a task with the dedup key and the key `key`, and returns whether it is new.
 async fn publish(db: &Db, key: &str) -> bool {
     let task = Task::named("secret");
-    let publication = task.publication().key(key).dedup_key(key).header("a", "b");
-    !db.publish(&publication.dedup_window(DAY))
-        .await
-        .is_duplicate()
+    let publication = task
+        .publication()
+        .key(key)
+        .dedup_key(key, DAY)
+        .header("a", "b");
+    !db.publish(&publication).await.is_duplicate()
 }
 
 async fn holds_nothing(db: &Db, rows: usize) {
@@ -52,10 +54,8 @@ async fn an_id_and_a_key_are_remembered_until_the_window_ends(db: Db) {
     let (task, id) = (Task::named("secret"), Uuid::now_v7());
     let all = [
         task.publication().id(id).dedup_window(DAY),
-        task.publication()
-            .dedup_key("short")
-            .dedup_window(secs(3_600)),
-        task.publication().dedup_key("none"),
+        task.publication().dedup_key("short", secs(3_600)),
+        task.publication().dedup_key("none", Duration::ZERO),
     ];
     let duplicates = async || {
         let mut tx = db.begin().await;

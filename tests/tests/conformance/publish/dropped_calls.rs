@@ -116,7 +116,7 @@ async fn handle(app: &Db, delivery: &Delivery) {
     each!(app, pool => {
         let mut tx = delivery.begin(pool).await.expect("begins");
         assert!(Inbox::new("test").receive(&*name, &mut tx).await.expect("receives").is_first());
-        let id = outbox.publish(&errand.publication().dedup_key(&name), &mut tx).await.expect("publishes").id;
+        let id = outbox.publish(&errand.publication().dedup_key(&name, Duration::ZERO), &mut tx).await.expect("publishes").id;
         let _ = outbox.reschedule(id, LONG, &mut tx).await.expect("reschedules");
         let _ = outbox.cancel(id, &mut tx).await.expect("cancels");
         let _ = tx.commit().await.expect("commits");

@@ -1,5 +1,7 @@
 //! Enums of messages: each event is published as the message of its variant.
 
+use std::time::Duration;
+
 use outbox::{Outbox, Publish, publish::Fate};
 use outbox_tests::{
     Db, Recorder, on_every_database,
@@ -107,7 +109,10 @@ async fn one_invalid_message_stops_a_batch_of_events(db: Db) {
 async fn an_event_takes_the_options_of_its_message(db: Db) {
     let mut tx = db.begin().await;
     let event = task("a");
-    let publication = event.publication().dedup_key("once").key("k");
+    let publication = event
+        .publication()
+        .dedup_key("once", Duration::ZERO)
+        .key("k");
     let first = Outbox::default().publish(&publication, &mut tx).await;
     let second = publication.publish(&mut tx).await;
     tx.commit().await;

@@ -1,6 +1,6 @@
 //! How the options of the application's connections affect the library's calls.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use outbox::{
     operator::{MessageRef, Rescheduling},
@@ -29,7 +29,10 @@ async fn results_do_not_depend_on_the_found_rows_option(db: Db) {
     let outbox = app.outbox();
     let later = SystemTime::now() + secs(3_600);
     let named = Task::named("later");
-    let task = named.publication().dedup_key("once").at(later);
+    let task = named
+        .publication()
+        .dedup_key("once", Duration::ZERO)
+        .at(later);
     let id = app.publish(&task).await.id;
     for message in [id.into(), MessageRef::dedup_key::<Task>("once")] {
         for time in [later, later, SystemTime::UNIX_EPOCH + secs(4_000_000_000)] {
@@ -74,7 +77,9 @@ async fn topics_and_keys_are_compared_by_their_bytes(db: Db) {
     for fate_is_new in [true, false] {
         for key in keys {
             let task = Task::named("keyed");
-            let published = db.publish(&task.publication().dedup_key(key)).await;
+            let published = db
+                .publish(&task.publication().dedup_key(key, Duration::ZERO))
+                .await;
             assert_eq!(published.fate == Fate::New, fate_is_new, "{key:?}");
         }
     }

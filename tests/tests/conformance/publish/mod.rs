@@ -2,6 +2,7 @@
 
 mod cancels;
 mod capture;
+mod dedup_periods;
 mod dedup_races;
 mod dedup_windows;
 mod default_outbox;

@@ -63,8 +63,8 @@ async fn a_batch_mixes_types_and_options(db: Db) {
             [
                 task.publication().delay(Duration::from_secs(600)),
                 errand.publication().id(id).key("k").header("h", "v"),
-                task.publication().dedup_key("once"),
-                task.publication().dedup_key("once"),
+                task.publication().dedup_key("once", Duration::ZERO),
+                task.publication().dedup_key("once", Duration::ZERO),
             ],
             &mut tx,
         )

@@ -1,6 +1,6 @@
 //! What a publish writes, which messages it rejects, and what the handler receives.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use outbox::{operator::MessageState, publish::Fate};
 use outbox_tests::{
@@ -133,7 +133,7 @@ async fn nul_characters_are_refused_before_any_sql(db: Db) {
             .publish(&mut tx)
             .await,
         good.publication()
-            .dedup_key("\0")
+            .dedup_key("\0", Duration::ZERO)
             .to(&db.outbox())
             .publish(&mut tx)
             .await,
@@ -186,7 +186,7 @@ async fn keys_too_long_for_an_index_are_refused(db: Db) {
             .publish(&mut tx)
             .await,
         task.publication()
-            .dedup_key("k".repeat(1025))
+            .dedup_key("k".repeat(1025), Duration::ZERO)
             .to(&db.outbox())
             .publish(&mut tx)
             .await,
@@ -201,7 +201,7 @@ async fn keys_too_long_for_an_index_are_refused(db: Db) {
     let longest = &longest[..1024];
     task.publication()
         .key(longest)
-        .dedup_key(longest)
+        .dedup_key(longest, Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
@@ -350,21 +350,21 @@ async fn a_dedup_key_is_unique_while_its_row_exists(db: Db) {
     let mut tx = db.begin().await;
     let first = task
         .publication()
-        .dedup_key("inv-42")
+        .dedup_key("inv-42", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
         .expect("publishes");
     let again = task
         .publication()
-        .dedup_key("inv-42")
+        .dedup_key("inv-42", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
         .expect("publishes");
     let elsewhere = errand
         .publication()
-        .dedup_key("inv-42")
+        .dedup_key("inv-42", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
@@ -389,7 +389,7 @@ async fn a_dedup_key_is_unique_while_its_row_exists(db: Db) {
     let mut tx = db.begin().await;
     let later = task
         .publication()
-        .dedup_key("inv-42")
+        .dedup_key("inv-42", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
@@ -407,7 +407,7 @@ async fn the_fate_of_a_duplicate_names_its_state(db: Db) {
     let mut tx = db.begin().await;
     let first = task
         .publication()
-        .dedup_key("k")
+        .dedup_key("k", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
@@ -423,7 +423,7 @@ async fn the_fate_of_a_duplicate_names_its_state(db: Db) {
         let mut tx = db.begin().await;
         let again = task
             .publication()
-            .dedup_key("k")
+            .dedup_key("k", Duration::ZERO)
             .to(&db.outbox())
             .publish(&mut tx)
             .await
@@ -443,8 +443,8 @@ async fn duplicates_within_one_batch_are_detected(db: Db) {
     let tasks = Task::numbered(4);
     let id = Uuid::now_v7();
     let batch = [
-        tasks[0].publication().dedup_key("a"),
-        tasks[1].publication().dedup_key("a"),
+        tasks[0].publication().dedup_key("a", Duration::ZERO),
+        tasks[1].publication().dedup_key("a", Duration::ZERO),
         tasks[2].publication().id(id),
         tasks[3].publication().id(id),
         tasks[0].publication(),
@@ -474,13 +474,13 @@ async fn a_repeated_id_whose_first_use_was_a_duplicate_is_written(db: Db) {
     let mut tx = db.begin().await;
     let taken = task
         .publication()
-        .dedup_key("k")
+        .dedup_key("k", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
         .expect("publishes");
     let both = [
-        task.publication().id(id).dedup_key("k"),
+        task.publication().id(id).dedup_key("k", Duration::ZERO),
         task.publication().id(id),
     ];
     let published = db

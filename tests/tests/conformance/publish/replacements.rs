@@ -1,9 +1,10 @@
-//! A message can replace another only if that message has never been attempted.
+//! `replace` overwrites a message that was never attempted, and supersedes any other. `fan_out/dedup_keys.rs` tests it with subscribers.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::SystemTime};
 
 use outbox::{
     HandlerError,
+    operator::{Cancellation, MessageRef},
     publish::{Publication, Replacement},
     testing::Kit,
 };
@@ -13,20 +14,22 @@ use outbox_tests::{
     each, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    team::{self, Team, once},
     wait::{LONG, secs},
 };
 
-use crate::support::{all_delivered, drained, names, row};
+use crate::support::{all_delivered, delivered, drained, names, row};
 
 on_every_database! {
     all: [
         replacing_an_unattempted_message_keeps_its_id_and_due_time,
+        an_explicit_time_moves_the_due_time,
         a_running_message_is_followed_by_the_new_one,
-        a_message_that_was_tried_keeps_its_payload,
+        a_message_that_was_tried_gets_no_further_attempt,
+        a_message_that_fails_after_it_is_superseded_is_not_retried,
+        a_cancel_after_a_replacement_leaves_nothing_to_send,
+        a_delivered_message_is_not_superseded,
         a_replacement_restarts_the_expiry_period,
-        an_overdue_message_is_replaced_only_a_limited_number_of_times,
-        a_subscriber_with_the_earlier_message_gets_the_new_one,
+        only_the_last_of_many_replacements_in_an_outage_is_delivered,
         the_last_replacement_is_delivered_whatever_the_race,
     ],
     servers: [
@@ -40,11 +43,7 @@ const KEY: &str = "it's \"ü\" 🐚";
 
 async fn replace(db: &Db, publication: Publication<'_>) -> Replacement {
     let mut tx = db.begin().await;
-    let replaced = publication
-        .dedup_key(KEY)
-        .to(&db.outbox())
-        .replace(&mut tx)
-        .await;
+    let replaced = publication.to(&db.outbox()).replace(KEY, &mut tx).await;
     tx.commit().await;
     replaced.expect("replaces")
 }
@@ -64,8 +63,11 @@ async fn replacing_an_unattempted_message_keeps_its_id_and_due_time(db: Db) {
     assert_eq!(row(&db, id).await.available_at, due);
 
     let mut tx = db.begin().await;
-    let undone = old.publication().dedup_key(KEY).to(&db.outbox());
-    assert_eq!(undone.replace(&mut tx).await.expect("replaces"), second);
+    let undone = old.publication().to(&db.outbox());
+    assert_eq!(
+        undone.replace(KEY, &mut tx).await.expect("replaces"),
+        second
+    );
     tx.rollback().await;
 
     let recorder = Recorder::succeeding();
@@ -97,11 +99,11 @@ async fn a_running_message_is_followed_by_the_new_one(db: Db) {
     let earlier = replace_by(&db, "old").await.id();
     let relay = relay!(db, TASKS, recorder).spawn();
     recorder.started(1).await;
-    let added = replace_by(&db, "new").await;
+    let superseded = replace_by(&db, "new").await;
     assert_eq!(
-        added,
-        Replacement::Added {
-            id: added.id(),
+        superseded,
+        Replacement::Superseded {
+            id: superseded.id(),
             earlier
         }
     );
@@ -112,32 +114,115 @@ async fn a_running_message_is_followed_by_the_new_one(db: Db) {
     assert_eq!(names(&recorder), ["new", "old"]);
 }
 
-async fn a_message_that_was_tried_keeps_its_payload(db: Db) {
-    let recorder = Recorder::new(|call| async move {
-        match &*call.name {
-            "failed" => Err(HandlerError::retry("not now")),
-            // The message may have reached a broker, which would then drop any other message with the same id.
-            "unavailable" => Err(HandlerError::unavailable("no answer")),
-            "dead" | "redriven" => Err(HandlerError::dead_letter("never")),
-            _ => Ok(()),
-        }
-    });
-    for name in ["failed", "unavailable", "dead", "redriven", "kept"] {
+async fn a_message_that_was_tried_gets_no_further_attempt(db: Db) {
+    for name in ["failed", "unavailable", "dead", "redriven"] {
+        let recorder = Recorder::new(|call| async move {
+            match &*call.name {
+                "failed" => Err(HandlerError::retry_after(secs(60), "not now")),
+                // The message may have reached a broker, which would then drop any other message with the same id.
+                "unavailable" => Err(HandlerError::unavailable("no answer")),
+                "dead" | "redriven" => Err(HandlerError::dead_letter("never")),
+                _ => Ok(()),
+            }
+        });
         let earlier = replace_by(&db, name).await.id();
-        drained(&relay!(db, TASKS, recorder; keep_delivered(true))).await;
-        if name == "redriven" {
+        drained(&relay!(db, TASKS, recorder)).await;
+        let redrive = async || {
             let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive(earlier).await);
             assert!(redriven.expect("redrives"));
+        };
+        if name == "redriven" {
+            redrive().await;
         }
-        let mut before = row(&db, earlier).await;
-        let added = replace_by(&db, "new").await;
-        let id = added.id();
-        assert_eq!(added, Replacement::Added { id, earlier }, "{name}");
-        before.dedup_key = None;
-        assert_eq!(row(&db, earlier).await, before);
+        let superseded = replace_by(&db, "new").await;
+        let id = superseded.id();
+        assert_eq!(superseded, Replacement::Superseded { id, earlier });
         assert_eq!(replace_by(&db, "newer").await, Replacement::Replaced { id });
-        db.execute("DELETE FROM outbox").await;
+        if name == "dead" {
+            redrive().await;
+        }
+        assert_eq!(delivered_in_an_hour(&db).await, ["newer"], "{name}");
     }
+}
+
+/// The messages that a sound handler gets once all delays have passed. No row is left then.
+async fn delivered_in_an_hour(db: &Db) -> Vec<String> {
+    let recorder = Recorder::succeeding();
+    let kit = Kit::new(relay!(db, TASKS, recorder));
+    kit.advance(secs(3_600)).await.expect("moves");
+    kit.drain().await.expect("drains");
+    assert_eq!(db.count("1 = 1").await, 0);
+    names(&recorder)
+}
+
+async fn a_message_that_fails_after_it_is_superseded_is_not_retried(db: Db) {
+    let gate = Gate::closed();
+    let passing = gate.clone();
+    let recorder = Recorder::new(move |call| {
+        let gate = passing.clone();
+        async move {
+            if call.name == "old" && call.delivery.attempt() == 1 {
+                gate.pass().await;
+                return Err(HandlerError::retry("not now"));
+            }
+            Ok(())
+        }
+    });
+    replace_by(&db, "old").await;
+    let relay = relay!(db, TASKS, recorder).spawn();
+    recorder.started(1).await;
+    delivered(&db, replace_by(&db, "new").await.id()).await;
+    gate.open();
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(names(&recorder), ["new", "old"]);
+}
+
+async fn a_cancel_after_a_replacement_leaves_nothing_to_send(db: Db) {
+    replace_by(&db, "old").await;
+    let failing = Recorder::new(|_| async { Err(HandlerError::retry_after(secs(60), "not now")) });
+    drained(&relay!(db, TASKS, failing)).await;
+    replace_by(&db, "new").await;
+    let (by_key, mut tx) = (MessageRef::dedup_key::<Task>(KEY), db.begin().await);
+    let cancelled = db.outbox().cancel(by_key, &mut tx).await;
+    assert_eq!(cancelled.expect("cancels"), Cancellation::Cancelled);
+    tx.commit().await;
+    assert_eq!(delivered_in_an_hour(&db).await, [""; 0]);
+}
+
+async fn a_delivered_message_is_not_superseded(db: Db) {
+    let remembered = Task::named("remembered");
+    db.publish(&remembered.publication().dedup_key(KEY, secs(60)))
+        .await;
+    let relay = relay!(db, TASKS, Recorder::succeeding(); keep_delivered(true));
+    for _ in 0..2 {
+        assert_eq!(drained(&relay).await.delivered, 1);
+        let new = replace_by(&db, "new").await;
+        assert_eq!(new, Replacement::New { id: new.id() });
+    }
+    assert_eq!(db.count("on_expiry IS NOT NULL").await, 0);
+}
+
+async fn an_explicit_time_moves_the_due_time(db: Db) {
+    let (task, recorder) = (Task::named("visit"), Recorder::succeeding());
+    let kit = Kit::new(relay!(db, TASKS, recorder));
+    let at = |hours: u64| {
+        let at = task
+            .publication()
+            .at(SystemTime::now() + secs(hours * 3_600));
+        at.expires_in(secs(7_200))
+    };
+    let id = replace(&db, at(1)).await.id();
+    assert_eq!(replace(&db, at(168)).await, Replacement::Replaced { id });
+    kit.advance(secs(167 * 3_600)).await.expect("moves");
+    assert_eq!(kit.drain().await.expect("drains").claimed, 0);
+    // The expiry counts from the new time.
+    kit.advance(secs(2 * 3_600)).await.expect("moves");
+    assert_eq!(kit.drain().await.expect("drains").delivered, 1);
+
+    replace(&db, at(168)).await;
+    replace(&db, task.publication().at(SystemTime::UNIX_EPOCH)).await;
+    assert_eq!(kit.drain().await.expect("drains").delivered, 1);
 }
 
 async fn a_replacement_restarts_the_expiry_period(db: Db) {
@@ -153,26 +238,15 @@ async fn a_replacement_restarts_the_expiry_period(db: Db) {
     }
 }
 
-async fn an_overdue_message_is_replaced_only_a_limited_number_of_times(db: Db) {
-    let id = replace_by(&db, "old").await.id();
+async fn only_the_last_of_many_replacements_in_an_outage_is_delivered(db: Db) {
+    replace_by(&db, "old").await;
     let kit = Kit::new(relay!(db, TASKS, Recorder::succeeding()));
     kit.advance(secs(60)).await.expect("moves");
-    for _ in 0..100 {
-        assert_eq!(replace_by(&db, "new").await, Replacement::Replaced { id });
+    for _ in 0..110 {
+        replace_by(&db, "new").await;
     }
-    let added = replace_by(&db, "newest").await;
-    assert!(matches!(added, Replacement::Added { earlier, .. } if earlier == id));
-}
-
-async fn a_subscriber_with_the_earlier_message_gets_the_new_one(db: Db) {
-    let team = Team::succeeding();
-    let all = relay!(db, team::ALL, team);
-    db.publish(&Task::named("old").publication().dedup_key(KEY))
-        .await;
-    drained(&relay!(db, team::MAILER, team)).await;
-    replace_by(&db, "new").await;
-    drained(&all).await;
-    assert_eq!(team.starts(), [(); 3].map(|()| once(&["new", "old"])));
+    replace_by(&db, "newest").await;
+    assert_eq!(delivered_in_an_hour(&db).await, ["newest"]);
 }
 
 async fn the_last_replacement_is_delivered_whatever_the_race(db: Db) {
@@ -193,8 +267,8 @@ async fn the_last_replacement_is_delivered_whatever_the_race(db: Db) {
                 number,
                 ..Task::named("cart")
             };
-            let publication = task.publication().dedup_key(KEY).to(&db.outbox());
-            match publication.replace(&mut tx).await {
+            let publication = task.publication().to(&db.outbox());
+            match publication.replace(KEY, &mut tx).await {
                 Err(error) if error.is_retryable() => tx.rollback().await,
                 replaced => {
                     written.push((replaced.expect("replaces").id(), number));
@@ -221,8 +295,8 @@ async fn the_last_replacement_is_delivered_whatever_the_race(db: Db) {
 async fn no_relay_takes_a_message_while_it_is_replaced(db: Db) {
     replace_by(&db, "old").await;
     let (mut tx, new) = (db.begin().await, Task::named("new"));
-    let publication = new.publication().dedup_key(KEY).to(&db.outbox());
-    publication.replace(&mut tx).await.expect("replaces");
+    let publication = new.publication().to(&db.outbox());
+    publication.replace(KEY, &mut tx).await.expect("replaces");
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder);
     assert_eq!(drained(&relay).await.claimed, 0);
@@ -246,11 +320,11 @@ async fn a_replacement_waits_for_a_claim(db: Db) {
             .await;
         claim.commit().await;
     };
-    let (added, ()) = tokio::join!(replace_by(&db, "new"), claimed);
+    let (superseded, ()) = tokio::join!(replace_by(&db, "new"), claimed);
     assert_eq!(
-        added,
-        Replacement::Added {
-            id: added.id(),
+        superseded,
+        Replacement::Superseded {
+            id: superseded.id(),
             earlier
         }
     );
@@ -258,7 +332,6 @@ async fn a_replacement_waits_for_a_claim(db: Db) {
 
 async fn an_invalid_replacement_is_rejected(db: Db) {
     let task = Task::named("task");
-    let keyed = || task.publication().dedup_key(KEY);
     let ordered = AccountChanged {
         account: "a".to_owned(),
         number: 1,
@@ -266,16 +339,19 @@ async fn an_invalid_replacement_is_rejected(db: Db) {
     let captured = db.outbox_builder().captured(true).build().expect("builds");
     let mut tx = db.begin().await;
     for (publication, says) in [
-        (task.publication(), "needs a dedup key"),
-        (keyed().id(uuid::Uuid::now_v7()), "keeps its id"),
-        (keyed().to(&captured), "can't be replaced"),
         (
-            keyed().header("outbox-replaces", "1"),
+            task.publication().dedup_key(KEY, secs(60)),
+            "takes its key itself",
+        ),
+        (task.publication().id(uuid::Uuid::now_v7()), "keeps its id"),
+        (task.publication().to(&captured), "can't be replaced"),
+        (
+            task.publication().header("outbox-replaces", "1"),
             "reserved for outbox",
         ),
-        (ordered.publication().dedup_key(KEY), "are ordered"),
+        (ordered.publication(), "are ordered"),
     ] {
-        let error = publication.replace(&mut tx).await.expect_err(says);
+        let error = publication.replace(KEY, &mut tx).await.expect_err(says);
         assert!(
             error.is_config() && error.to_string().contains(says),
             "{error}"

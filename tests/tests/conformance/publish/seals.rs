@@ -1,6 +1,6 @@
 //! Sealed (encrypted) payloads: the table holds no plaintext payload, and a missing key loses no message.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use outbox::{HandlerError, Publish, Router, testing};
 use outbox_tests::{
@@ -73,9 +73,8 @@ async fn only_handlers_see_the_payload(db: Db) {
         .id;
     for task in [&task, &Task::named("secret too")] {
         task.publication()
-            .dedup_key("key")
             .to(&outbox)
-            .replace(&mut tx)
+            .replace("key", &mut tx)
             .await
             .expect("replaces");
     }
@@ -185,14 +184,15 @@ async fn a_payload_that_the_cipher_rejects_is_dead_lettered(db: Db) {
 
 async fn a_sealed_message_is_not_replaced_by_a_clear_one(db: Db) {
     let (outbox, task) = (Keys::named("2026").outbox(&db), Task::named("secret"));
-    let publication = || task.publication().dedup_key("key");
-    db.publish_to(&outbox, &publication()).await;
-    // The second time, the sealed message has been attempted, so the replacement would be added beside it.
+    let keyed = task.publication().dedup_key("key", Duration::ZERO);
+    db.publish_to(&outbox, &keyed).await;
+    // The second time, the sealed message has been attempted, so the replacement would supersede it.
     for attempts in [0, 1] {
         db.execute(&format!("UPDATE outbox SET attempts = {attempts}"))
             .await;
         let mut tx = db.begin().await;
-        let refused = publication().to(&db.outbox()).replace(&mut tx).await;
+        let clear = task.publication().to(&db.outbox());
+        let refused = clear.replace("key", &mut tx).await;
         let error = refused.expect_err("is refused");
         assert!(
             error.is_config() && error.to_string().contains("is sealed"),
@@ -386,11 +386,11 @@ async fn a_sealed_type_is_never_stored_unencrypted(db: Db) {
     let (task, mut tx) = (Task::named("task"), db.begin().await);
     for message in messages {
         let batch = [task.publication(), message.publication()];
-        let replacing = message.publication().dedup_key("key").to(&clear);
+        let replacing = message.publication().to(&clear);
         let errors = [
             clear.publish(message, &mut tx).await.map(drop),
             clear.publish_all(batch, &mut tx).await.map(drop),
-            replacing.replace(&mut tx).await.map(drop),
+            replacing.replace("key", &mut tx).await.map(drop),
         ];
         for error in errors {
             let error = error.expect_err("the outbox has no seal");

@@ -1,6 +1,6 @@
 //! A message exists if and only if the caller's transaction committed.
 
-use std::future::Future;
+use std::{future::Future, time::Duration};
 
 use outbox::publish::Fate;
 use outbox_tests::{
@@ -164,7 +164,7 @@ async fn a_message_exists_only_after_commit(db: Db) {
     let mut tx = db.begin().await;
     let kept = Task::named("kept")
         .publication()
-        .dedup_key("k")
+        .dedup_key("k", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await
@@ -178,7 +178,7 @@ async fn a_message_exists_only_after_commit(db: Db) {
     let mut tx = db.begin().await;
     let kept = Task::named("kept")
         .publication()
-        .dedup_key("k")
+        .dedup_key("k", Duration::ZERO)
         .to(&db.outbox())
         .publish(&mut tx)
         .await

@@ -170,7 +170,7 @@ impl Story {
         let task = Task::named(&self.messages.len().to_string());
         let mut publication = task.publication().to(&self.db.outbox());
         if let Some(key) = key {
-            publication = publication.dedup_key(key.to_string());
+            publication = publication.dedup_key(key.to_string(), Duration::ZERO);
         }
         let mut tx = self.db.begin().await;
         let published = publication.publish(&mut tx).await.expect("publishes");

@@ -311,7 +311,9 @@ async fn a_rescheduled_message_expires_by_its_new_time(db: Db) {
         let by_id = expiring(&db, "task").await.into();
         let task = Task::named("task");
         let keyed = task.publication().expires_in(10 * MINUTE);
-        let published = db.publish(&keyed.dedup_key("k").delay(MINUTE)).await;
+        let published = db
+            .publish(&keyed.dedup_key("k", Duration::ZERO).delay(MINUTE))
+            .await;
         assert!(!published.is_duplicate());
         advance(&kit, 5 * MINUTE).await;
         let by_key = outbox::operator::MessageRef::dedup_key::<Task>("k");

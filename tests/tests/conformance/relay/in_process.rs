@@ -1,5 +1,7 @@
 //! Databases without notifications, where a publish wakes the relay in its own process. The regular poll never comes in these tests.
 
+use std::time::Duration;
+
 use outbox::{HandlerError, relay::RelayHandle};
 use outbox_tests::{
     Call, Db, Recorder,
@@ -157,21 +159,24 @@ async fn a_resting_relay_notices_the_commits_of_other_processes(db: Db) {
 async fn a_replacement_that_makes_a_message_due_wakes_the_relay(db: Db) {
     let relay = waiting(&db).await;
     let task = Task::named("replaced");
-    db.publish(&task.publication().dedup_key("key").delay(secs(3)))
-        .await;
+    db.publish(
+        &task
+            .publication()
+            .dedup_key("key", Duration::ZERO)
+            .delay(secs(3)),
+    )
+    .await;
     tokio::time::sleep(secs(2)).await;
     // The message becomes due while the transaction has locked it.
     let mut tx = db.begin().await;
     task.publication()
-        .dedup_key("key")
-        .replace(&mut tx)
+        .replace("key", &mut tx)
         .await
         .expect("replaces");
     for _ in 0..15 {
         tokio::time::sleep(millis(100)).await;
         task.publication()
-            .dedup_key("key")
-            .replace(&mut tx)
+            .replace("key", &mut tx)
             .await
             .expect("replaces");
     }

@@ -1,5 +1,7 @@
 //! Tenants are served in rotation. Otherwise their messages behave like any others.
 
+use std::time::Duration;
+
 use outbox::{
     Delivery, HandlerError, Router, State,
     operator::{Cancellation, MessageRef, Standing},
@@ -106,9 +108,10 @@ async fn tenants_share_a_limited_handler_beside_another_topic(db: Db) {
 }
 
 async fn dedup_keys_and_pauses_apply_across_the_tenants_of_a_topic(db: Db) {
-    db.publish(&mail("a").publication().dedup_key("key")).await;
+    db.publish(&mail("a").publication().dedup_key("key", Duration::ZERO))
+        .await;
     assert!(
-        db.publish(&mail("42").publication().dedup_key("key"))
+        db.publish(&mail("42").publication().dedup_key("key", Duration::ZERO))
             .await
             .is_duplicate()
     );

@@ -1,5 +1,7 @@
 //! The tables that the release with format 12 wrote. They add an order group, a dedup window and a source to those of format 6.
 
+use std::time::Duration;
+
 use outbox::{
     State,
     publish::Fate,
@@ -86,7 +88,10 @@ pub(super) async fn delivers_everything(db: Db) {
         n: 1,
     };
     let again = db
-        .publish_to(&outbox, &receipt.publication().dedup_key("r-1"))
+        .publish_to(
+            &outbox,
+            &receipt.publication().dedup_key("r-1", Duration::ZERO),
+        )
         .await;
     assert!(matches!(again.fate, Fate::Duplicate { .. }));
 

@@ -87,8 +87,9 @@ async fn the_grants_of_the_released_manual_are_sufficient(db: Db) {
 
 async fn work_as(db: &Db, [publisher, relay, operator, auditor, privacy]: [Db; 5]) {
     let task = Task::named("ok");
-    let keyed = task.publication().dedup_key("once");
+    let keyed = task.publication().dedup_key("once", secs(0));
     let id = publisher.publish(&keyed).await.id;
+    let keyed = task.publication().dedup_key("once", secs(60));
     assert_ne!(publisher.publish(&keyed).await.fate, Fate::New);
     let bad = publisher.publish(&Task::named("bad")).await.id;
     let recorder = Recorder::new(|call: Call| async move {
@@ -133,7 +134,7 @@ async fn work_as(db: &Db, [publisher, relay, operator, auditor, privacy]: [Db; 5
 async fn the_printed_grants_cover_an_application(db: Db) {
     let (app, outbox) = (granted(&db, &[Role::Application]).await, db.outbox());
     let task = Task::named("first");
-    let keyed = task.publication().dedup_key("once");
+    let keyed = task.publication().dedup_key("once", secs(60));
     let id = app.publish(&keyed).await.id;
     let ordered = AccountChanged {
         account: "a".to_owned(),
@@ -145,7 +146,11 @@ async fn the_printed_grants_cover_an_application(db: Db) {
         .reschedule(id, secs(0), &mut tx)
         .await
         .expect("reschedules");
-    let _ = keyed.replace(&mut tx).await.expect("replaces");
+    let _ = task
+        .publication()
+        .replace("once", &mut tx)
+        .await
+        .expect("replaces");
     let _ = outbox.cancel(ordered, &mut tx).await.expect("cancels");
     tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 1);

@@ -1,6 +1,9 @@
 //! The tables that the release with format 2 wrote, and the privileges that the releases documented.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use outbox::{Delivery, HandlerError, Relay, State, operator::MessageState, publish::Fate};
 use outbox_tests::{
@@ -129,7 +132,7 @@ async fn delivers_everything(db: Db) {
             cents: 1,
         };
         let key = format!("k-{customer}");
-        let publication = again.publication().dedup_key(key);
+        let publication = again.publication().dedup_key(key, Duration::ZERO);
         let published = publication.publish(&mut tx).await.expect("publishes");
         let duplicate = matches!(
             published.fate,

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use outbox::{
@@ -121,7 +122,10 @@ pub(super) async fn delivers_everything(db: &Db) {
         n: 2,
     };
     let mut tx = db.begin().await;
-    let publication = again.publication().to(&outbox).dedup_key("k-ann");
+    let publication = again
+        .publication()
+        .to(&outbox)
+        .dedup_key("k-ann", Duration::ZERO);
     let published = publication.publish(&mut tx).await.expect("publishes");
     assert!(matches!(published.fate, Fate::Duplicate { .. }));
     tx.commit().await;

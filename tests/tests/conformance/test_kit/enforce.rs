@@ -1,5 +1,7 @@
 //! `testing::enforce`: a change without its message fails at the commit.
 
+use std::time::Duration;
+
 use outbox::{
     Outbox,
     testing::{self, Announces, Kit},
@@ -254,10 +256,15 @@ async fn duplicates_replacements_and_batches_count(db: Db) {
     let (outbox, id) = (db.outbox(), uuid::Uuid::new_v4());
     for replaces in [false, false, true] {
         let mut tx = db.begin().await;
-        let publication = Changed(1).publication().to(&outbox).dedup_key("once");
+        let publication = Changed(1).publication().to(&outbox);
         match replaces {
-            true => publication.replace(&mut tx).await.map(drop),
-            false => publication.id(id).publish(&mut tx).await.map(drop),
+            true => publication.replace("once", &mut tx).await.map(drop),
+            false => publication
+                .dedup_key("once", Duration::ZERO)
+                .id(id)
+                .publish(&mut tx)
+                .await
+                .map(drop),
         }
         .expect("publishes");
         tx.execute(TOUCH).await;

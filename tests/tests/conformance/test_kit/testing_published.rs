@@ -67,7 +67,7 @@ async fn the_kit_lists_the_messages_published_in_a_transaction(db: Db) {
     let options = later
         .publication()
         .delay(secs(90))
-        .dedup_key("once")
+        .dedup_key("once", Duration::ZERO)
         .header("tenant", "a")
         .key("other");
     let id = outbox

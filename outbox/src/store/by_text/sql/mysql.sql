@@ -67,15 +67,16 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id);
 
 -- name: seen_by_key
--- Binds `[[topic, dedup_key, subscriber], ...]`. Takes no locks. It reads nothing at SERIALIZABLE, where every read locks, and
--- where it would start a snapshot that can make the transaction fail.
-SELECT LOWER(HEX(o.id)) AS answer
+-- Binds `[[topic, dedup_key, 1 to find copies too], ...]`, and returns `[id, topic, dedup_key, state, subscriber, message_id, copies]`.
+-- Takes no locks. It reads nothing at SERIALIZABLE, where every read locks, and where it would start a snapshot that can make the
+-- transaction fail.
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(o.dedup_key USING utf8mb4), o.state, o.subscriber, LOWER(HEX(o.message_id)),
+    o.copies) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]',
-    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', with_copies INT PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
     ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
-    AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
-    AND o.subscriber = CONVERT(CONVERT(asked.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.dedup_key = CAST(asked.dedup_key AS BINARY) AND (o.subscriber = '' OR asked.with_copies)
 WHERE /*!80001 @@transaction_isolation */ /*M! @@tx_isolation */ <> 'SERIALIZABLE'
     AND NOT (/*M! @@tx_isolation = 'REPEATABLE-READ' AND */ {{has_snapshot_isolation}});
 
@@ -149,13 +150,18 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.i
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_copies_by_key
--- Binds `[topic, dedup_key]`.
+-- Binds `[topic, dedup_key]`. The join also locks the gap after the key. So the subquery first reads the key's first entry, which is the
+-- published row only if there is no copy.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
     ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
     AND o.dedup_key = CAST(asked.dedup_key AS BINARY) AND o.subscriber > ''
+WHERE '' < (SELECT entry.subscriber FROM `outbox` AS entry FORCE INDEX (dedup)
+    WHERE entry.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
+        AND entry.dedup_key = CAST(asked.dedup_key AS BINARY)
+    ORDER BY entry.subscriber DESC LIMIT 1 FOR UPDATE)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: cancel
@@ -181,10 +187,11 @@ WHERE o.state = 'pending';
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`, and locks the row. It goes by the id, so that it locks no gap of the index `dedup`.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
-    IF(o.state = 'pending' AND o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL AND o.lane = 0, 1, 0),
-    IFNULL(o.late_replacements, 0), TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6)),
+    CASE WHEN o.state = 'delivered' THEN 'delivered' WHEN o.state <> 'pending' OR o.lane > 0 THEN 'other'
+        WHEN o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
+    TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6)),
     IF(o.sealed, 1, 0)) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', id CHAR(32) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -192,15 +199,18 @@ WHERE o.dedup_key = CAST(asked.dedup_key AS BINARY) AND o.subscriber = ''
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: replace
--- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, late_replacements]`.
+-- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, at]`. Without `at`, the row keeps its due time.
 UPDATE JSON_TABLE(?, '$' COLUMNS (m_id CHAR(32) PATH '$[0]', m_version INT PATH '$[1]',
     m_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', m_payload LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[3]',
     m_headers LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[4]', m_sealed INT PATH '$[5]', m_share SMALLINT PATH '$[6]',
-    m_after BIGINT PATH '$[7]', m_on_expiry VARCHAR(16) PATH '$[8]', m_late INT PATH '$[9]')) AS asked
+    m_after BIGINT PATH '$[7]', m_on_expiry VARCHAR(16) PATH '$[8]', m_at BIGINT PATH '$[9]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)
 SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payload, o.headers = asked.m_headers,
-    o.sealed = asked.m_sealed, o.share = asked.m_share, o.expires_from = IF(asked.m_after IS NULL, NULL, o.available_at),
-    o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = asked.m_late
+    o.sealed = asked.m_sealed, o.share = asked.m_share,
+    o.available_at = IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at),
+    o.expires_from = IF(asked.m_after IS NULL, NULL,
+        IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at)),
+    o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = 1
 WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL;
 
 -- name: free_dedup_key
@@ -208,6 +218,13 @@ WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at
 UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 SET o.dedup_key = NULL;
+
+-- name: supersede
+-- Binds `[id]`. Frees the dedup key, and lets the message expire, so that a relay deletes it instead of attempting it.
+UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.dedup_key = NULL, o.expires_after_ms = 0, o.on_expiry = 'delete'
+WHERE o.state <> 'delivered';
 
 -- name: waiting
 -- Binds `[topic, version]`.
@@ -244,11 +261,11 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
 
 -- name: settle_and_keep
--- Binds `[id, token]`.
+-- Binds `[id, token]`. See `keep` in the database's `settle.sql`.
 UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL, o.blocked_key = 0,
-    o.settled_at = UTC_TIMESTAMP(6)
+    o.settled_at = UTC_TIMESTAMP(6), o.dedup_key = IF(o.late_replacements IS NULL, o.dedup_key, NULL)
 WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
 
 -- name: settle_and_remember

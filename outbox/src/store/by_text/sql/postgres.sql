@@ -4,6 +4,8 @@
 --
 -- A row in a lane gets a fencing token, so that a claim does not have to update it. Relays rely on the transaction having its id
 -- before such a row's due time is read from the clock.
+--
+-- A row is also skipped if subscribers' copies have its id, or hold its dedup key; see `Envelope::has_period`.
 INSERT INTO "public"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, fencing_token, lane, sealed, share, expires_from,
         expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
@@ -16,10 +18,14 @@ FROM (
         GREATEST(clock_timestamp(), timestamptz 'epoch' + (row->>7)::bigint * interval '1 microsecond')) AS due
     FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS message (row, n)) AS message
 WHERE (SELECT copy.id FROM "public"."outbox" AS copy WHERE copy.message_id = (row->>0)::uuid LIMIT 1) IS NULL
+    AND (row->>16 IS NULL OR (
+        SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+        FROM "public"."outbox" AS held
+        WHERE held.topic = (row->>1) COLLATE "C" AND held.dedup_key = (row->>8) COLLATE "C" AND held.subscriber > '') IS NOT TRUE)
 ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
 
 -- name: existing
--- Binds `[[id, topic, dedup_key], ...]`. The LIMIT makes the planner look up one row at a time.
+-- Binds `[[id, topic, dedup_key, 1 if the key has a period], ...]`. The LIMIT makes the planner look up one row at a time.
 SELECT json_build_array(o.id, o.topic, o.dedup_key, o.state)::text AS answer
 FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
     SELECT id, topic, CASE WHEN subscriber = '' THEN dedup_key END AS dedup_key, state
@@ -28,8 +34,9 @@ FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
 UNION ALL
 SELECT json_build_array(o.id, o.topic, o.dedup_key, o.state)::text
 FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
-    SELECT id, topic, dedup_key, state FROM "public"."outbox"
-    WHERE topic = (row->>1) COLLATE "C" AND dedup_key = (row->>2) COLLATE "C" AND subscriber = ''
+    SELECT CASE WHEN subscriber = '' THEN id ELSE coalesce(message_id, id) END AS id, topic, dedup_key, state FROM "public"."outbox"
+    WHERE topic = (row->>1) COLLATE "C" AND dedup_key = (row->>2) COLLATE "C" AND (subscriber = '' OR row->>3 = '1' AND state <> 'dead')
+    ORDER BY subscriber <> '', state <> 'delivered'
     LIMIT 1
 ) AS o;
 
@@ -116,28 +123,38 @@ RETURNING o.id::text AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`, and locks the row. Only MySQL uses the id.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
 SELECT json_build_array(id,
-    (state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0)::int,
-    coalesce(late_replacements, 0), (extract(epoch FROM clock_timestamp() - available_at) * 1000000)::bigint,
+    CASE WHEN state = 'delivered' THEN 'delivered' WHEN state <> 'pending' OR lane > 0 THEN 'other'
+        WHEN attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
+    (extract(epoch FROM clock_timestamp() - available_at) * 1000000)::bigint,
     sealed::int)::text AS answer
 FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C" AND subscriber = ''
 FOR UPDATE;
 
 -- name: replace
--- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, late_replacements]`.
+-- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, at]`. Without `at`, the row keeps its due time.
 UPDATE "public"."outbox" AS o
 SET version = (row->>1)::int, key = row->>2, payload = (row->>3)::json, headers = (row->>4)::json, sealed = row->>5 = '1',
-    share = (row->>6)::smallint, expires_from = CASE WHEN row->>7 IS NOT NULL THEN o.available_at END,
-    expires_after_ms = (row->>7)::bigint, on_expiry = row->>8, late_replacements = (row->>9)::int
-FROM (SELECT $1::text::jsonb AS row) AS asked
+    share = (row->>6)::smallint, available_at = coalesce(due, o.available_at),
+    expires_from = CASE WHEN row->>7 IS NOT NULL THEN coalesce(due, o.available_at) END,
+    expires_after_ms = (row->>7)::bigint, on_expiry = row->>8, late_replacements = 1
+FROM (SELECT row, CASE WHEN row->>9 IS NOT NULL
+        THEN GREATEST(clock_timestamp(), timestamptz 'epoch' + (row->>9)::bigint * interval '1 microsecond') END AS due
+    FROM (SELECT $1::text::jsonb AS row) AS message) AS asked
 WHERE o.id = (row->>0)::uuid AND o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL
 RETURNING o.id::text AS answer;
 
 -- name: free_dedup_key
 -- Binds `[id]`.
 UPDATE "public"."outbox" SET dedup_key = NULL WHERE id = ($1::text::json->>0)::uuid
+RETURNING id::text AS answer;
+
+-- name: supersede
+-- Binds `[id]`. Frees the dedup key, and lets the message expire, so that a relay deletes it instead of attempting it.
+UPDATE "public"."outbox" SET dedup_key = NULL, expires_after_ms = 0, on_expiry = 'delete'
+WHERE id = ($1::text::json->>0)::uuid AND state <> 'delivered'
 RETURNING id::text AS answer;
 
 -- name: waiting
@@ -157,10 +174,11 @@ WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::
 RETURNING id::text AS answer;
 
 -- name: settle_and_keep
--- Binds `[id, token]`.
+-- Binds `[id, token]`. See `keep` in the database's `settle.sql`.
 UPDATE "public"."outbox"
 SET state = 'delivered', attempts = LEAST(attempts + (state = 'pending')::int, 2000000000),
-    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp()
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp(),
+    dedup_key = CASE WHEN late_replacements IS NULL THEN dedup_key END
 WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::uuid
     AND state || '' IN ('pending', 'processing')
 RETURNING id::text AS answer;

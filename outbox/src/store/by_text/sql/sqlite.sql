@@ -1,6 +1,7 @@
 -- name: insert
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token, lane, sealed, share, expires_after_ms, on_expiry,
--- late_replacements, dedup_window_ms], ...]`.
+-- late_replacements, dedup_window_ms], ...]`. A row is also skipped if subscribers' copies have its id, or hold its dedup key; see
+-- `Envelope::has_period`.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share, expires_from, expires_after_ms,
         on_expiry, late_replacements, dedup_window_ms, state, settled_at)
@@ -10,20 +11,26 @@ FROM (SELECT key AS n, value, ifnull(CAST(round((julianday('now') - 2440587.5) *
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) AS due
     FROM json_each(?1))
 WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = value->>0)
+    AND (value->>16 IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+        FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
+        WHERE held.topic = value->>1 AND held.dedup_key = value->>8 AND held.subscriber > '') IS NOT 1)
 ORDER BY n
 ON CONFLICT DO NOTHING
 RETURNING id AS answer;
 
 -- name: existing
--- Binds `[[id, topic, dedup_key], ...]`. The CROSS JOIN makes the planner start with the requested rows.
+-- Binds `[[id, topic, dedup_key, 1 if the key has a period], ...]`. The CROSS JOIN makes the planner start with the requested rows.
 SELECT json_array(o.id, o.topic, iif(o.subscriber = '', o.dedup_key, NULL), o.state) AS answer
 FROM json_each(?1) AS message
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = message.value->>0
 UNION ALL
-SELECT json_array(o.id, o.topic, o.dedup_key, o.state)
+SELECT json_array(iif(o.subscriber = '', o.id, ifnull(o.message_id, o.id)), o.topic, o.dedup_key, o.state)
 FROM json_each(?1) AS message
-CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dedup_keys"
-    ON o.topic = message.value->>1 AND o.dedup_key = message.value->>2 AND o.subscriber = '';
+CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = (
+    SELECT taken.id FROM "main"."outbox" AS taken INDEXED BY "outbox_dedup_keys"
+    WHERE taken.topic = message.value->>1 AND taken.dedup_key = message.value->>2
+        AND (taken.subscriber = '' OR message.value->>3 AND taken.state <> 'dead')
+    ORDER BY taken.subscriber <> '', taken.state <> 'delivered' LIMIT 1);
 
 -- name: existing_copies
 -- Binds the same as `existing`, and answers in the same form with the published id.
@@ -71,24 +78,33 @@ RETURNING id AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`. Only MySQL uses the id. The preceding INSERT has taken the file's write lock.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
-SELECT json_array(id, state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0,
-    ifnull(late_replacements, 0),
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
+SELECT json_array(id,
+    CASE WHEN state = 'delivered' THEN 'delivered' WHEN state <> 'pending' OR lane > 0 THEN 'other'
+        WHEN attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
     (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - available_at) * 1000, sealed <> 0) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber = '';
 
 -- name: replace
--- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, late_replacements]`.
+-- Binds `[id, version, key, payload, headers, sealed, share, expires_after_ms, on_expiry, at]`. Without `at`, the row keeps its due time.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET version = ?1->>1, key = ?1->>2, payload = ?1->>3, headers = ?1->>4, sealed = ?1->>5, share = ?1->>6,
-    expires_from = iif(?1->>7 IS NULL, NULL, available_at), expires_after_ms = ?1->>7, on_expiry = ?1->>8,
-    late_replacements = ?1->>9
+    available_at = ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at),
+    expires_from = iif(?1->>7 IS NULL, NULL,
+        ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at)),
+    expires_after_ms = ?1->>7, on_expiry = ?1->>8, late_replacements = 1
 WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0 AND redrives = 0 AND settled_at IS NULL
 RETURNING id AS answer;
 
 -- name: free_dedup_key
 -- Binds `[id]`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL WHERE id = ?1->>0
+RETURNING id AS answer;
+
+-- name: supersede
+-- Binds `[id]`. Frees the dedup key, and lets the message expire, so that a relay deletes it instead of attempting it.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL, expires_after_ms = 0, on_expiry = 'delete'
+WHERE id = ?1->>0 AND state <> 'delivered'
 RETURNING id AS answer;
 
 -- name: waiting
@@ -106,10 +122,11 @@ WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 
 -- name: settle_and_keep
--- Binds `[id, token]`.
+-- Binds `[id, token]`. See `keep` in the database's `settle.sql`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0,
-    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
+    dedup_key = iif(late_replacements IS NULL, dedup_key, NULL)
 WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 

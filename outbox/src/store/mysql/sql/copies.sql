@@ -4,20 +4,43 @@ SELECT topic, subscriber, {{micros(since)}} FROM `outbox_subscribers`
 WHERE topic = ?1 ORDER BY topic, subscriber
 /*!80001 FOR SHARE */ /*M! LOCK IN SHARE MODE */;
 
--- name: free_dedup_keys
--- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
--- has an earlier message with the same dedup key would not get the newer one.
-UPDATE {{rows_by_id(?1, asked)}}
+-- name: holders
+-- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
+-- the dead letters. Returns the columns of `Holder`, and takes no locks.
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, IFNULL(o.late_replacements, 0) > 0
+FROM {{rows_by_id(?1, asked)}}
 STRAIGHT_JOIN `outbox` AS earlier FORCE INDEX (dedup) ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
-SET earlier.dedup_key = NULL
-WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '';
+WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');
 
--- name: end_replacing
--- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
--- the copies of a message that was published with `replace` therefore get no dedup key.
+-- name: lock_holders
+SELECT o.id FROM {{rows_by_id(?1, asked)}}
+FOR UPDATE /*!80001 OF o */ SKIP LOCKED;
+
+-- name: free_dedup_keys
 UPDATE {{rows_by_id(?1, asked)}}
-SET o.dedup_key = NULL
-WHERE o.late_replacements IS NOT NULL AND EXISTS (SELECT 1 FROM `outbox_settings` WHERE name = 'transition');
+SET o.dedup_key = NULL;
+
+-- name: take_places
+-- Binds `[[id of a new copy, id of the copy that it supersedes], ...]`. If the earlier copy still waits for its first attempt, the new one
+-- gets its due time. Otherwise a key that is replaced often would never reach the front of a backlog. The expiry stays at the same moment.
+-- The assignments run in no guaranteed order, so none reads a column that another one sets.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (m_copy CHAR(32) PATH '$[0]', m_earlier CHAR(32) PATH '$[1]')) AS asked
+STRAIGHT_JOIN `outbox` AS earlier FORCE INDEX (PRIMARY) ON earlier.id = UNHEX(asked.m_earlier)
+STRAIGHT_JOIN `outbox` AS copy FORCE INDEX (PRIMARY) ON copy.id = UNHEX(asked.m_copy)
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = copy.id
+SET o.available_at = earlier.available_at, o.expires_from = IF(copy.expires_after_ms IS NULL, NULL, earlier.available_at),
+    o.expires_after_ms = copy.expires_after_ms + CEIL(TIMESTAMPDIFF(MICROSECOND, earlier.available_at, copy.expires_from) / 1000)
+WHERE earlier.state = 'pending' AND earlier.attempts = 0 AND earlier.lane = 0 AND earlier.available_at < copy.available_at;
+
+-- name: drop_superseded
+DELETE o FROM {{rows_by_id(?1, asked)}}
+WHERE o.state = 'pending' AND o.lane = 0;
+
+-- name: expire_superseded
+-- A relay deletes an expired row instead of attempting it.
+UPDATE {{rows_by_id(?1, asked)}}
+SET o.expires_after_ms = 0, o.on_expiry = 'delete'
+WHERE o.state <> 'delivered';
 
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.

@@ -45,10 +45,12 @@ WHERE o.id = ?1 AND o.state = 'dead' AND o.erased_at IS NULL;
 -- name: redrive
 -- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
 -- columns or in a header. If ?2 is true, a due time in the future is kept.
+-- A superseded message, whose time limit is zero, stays expired.
 UPDATE {{rows_by_id(?1, listed)}}
 SET o.state = 'pending', o.attempts = 0, o.unsettled = 0, o.redrives = LEAST(o.redrives + 1, 2000000000),
     o.fencing_token = NULL, o.leased_until = NULL, o.retry_at = NULL, o.settled_at = NULL, o.reconvert = NULL,
-    o.on_expiry = IF(o.expires_after_ms IS NOT NULL OR INSTR(o.headers, 'outbox-expires') > 0, 'deliver', o.on_expiry),
+    o.on_expiry = CASE WHEN o.expires_after_ms = 0 AND o.on_expiry = 'delete' THEN o.on_expiry
+        WHEN o.expires_after_ms IS NOT NULL OR INSTR(o.headers, 'outbox-expires') > 0 THEN 'deliver' ELSE o.on_expiry END,
     o.available_at = IF(o.lane > 0 OR (?2 AND o.available_at > UTC_TIMESTAMP(6)), o.available_at, UTC_TIMESTAMP(6))
 WHERE o.state = 'dead' AND o.erased_at IS NULL;
 

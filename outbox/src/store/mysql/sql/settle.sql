@@ -24,9 +24,10 @@ WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: keep
 -- A delivered row leaves its key's queue, so that the key no longer counts as blocked.
+-- A dedup key without a period is freed; see `Envelope::options`.
 UPDATE {{rows_of_leases}}
 SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL,
-    o.settled_at = UTC_TIMESTAMP(6), o.blocked_key = 0
+    o.settled_at = UTC_TIMESTAMP(6), o.blocked_key = 0, o.dedup_key = IF(o.late_replacements IS NULL, o.dedup_key, NULL)
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: remember

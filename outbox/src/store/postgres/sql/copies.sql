@@ -4,23 +4,42 @@ SELECT topic, subscriber, since FROM "public"."outbox_subscribers"
 WHERE topic = $1 ORDER BY topic, subscriber
 FOR SHARE;
 
--- name: free_dedup_keys
--- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
--- has an earlier message with the same dedup key would not get the newer one. OFFSET makes the planner look up one key at a time.
-UPDATE "public"."outbox" AS copy SET dedup_key = NULL
-WHERE copy.id = ANY(ARRAY(
-    SELECT earlier.id FROM unnest($1::uuid[]) AS asked (id),
-        LATERAL (SELECT topic, dedup_key, late_replacements FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o,
-        LATERAL (SELECT id, subscriber FROM "public"."outbox"
-            WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier
-    WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> ''));
+-- name: holders
+-- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
+-- the dead letters. Returns the columns of `Holder`, and takes no locks. OFFSET makes the planner look up one key at a time.
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, coalesce(o.late_replacements, 0) > 0
+FROM unnest($1::uuid[]) AS asked (id),
+    LATERAL (SELECT id, topic, dedup_key, late_replacements FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o,
+    LATERAL (SELECT id, subscriber, state FROM "public"."outbox"
+        WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier
+WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');
 
--- name: end_replacing
--- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
--- the copies of a message that was published with `replace` therefore get no dedup key.
-UPDATE "public"."outbox" AS o SET dedup_key = NULL
-WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.late_replacements IS NOT NULL
-    AND EXISTS (SELECT FROM "public"."outbox_settings" WHERE name = 'transition');
+-- name: lock_holders
+SELECT o.id FROM "public"."outbox" AS o WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])))
+FOR UPDATE SKIP LOCKED;
+
+-- name: free_dedup_keys
+UPDATE "public"."outbox" AS o SET dedup_key = NULL WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])));
+
+-- name: take_places
+-- Binds `[[id of a new copy, id of the copy that it supersedes], ...]`. If the earlier copy still waits for its first attempt, the new one
+-- gets its due time. Otherwise a key that is replaced often would never reach the front of a backlog. The expiry stays at the same moment.
+UPDATE "public"."outbox" AS o
+SET available_at = earlier.available_at, expires_from = CASE WHEN o.expires_after_ms IS NOT NULL THEN earlier.available_at END,
+    expires_after_ms = o.expires_after_ms + ceil(extract(epoch FROM o.expires_from - earlier.available_at) * 1000)::bigint
+FROM jsonb_array_elements($1::text::jsonb) AS asked (pair), LATERAL (
+    SELECT available_at, state, attempts, lane FROM "public"."outbox" WHERE id = (pair->>1)::uuid LIMIT 1
+) AS earlier
+WHERE o.id = ANY(ARRAY[(pair->>0)::uuid]) AND earlier.state = 'pending' AND earlier.attempts = 0 AND earlier.lane = 0
+    AND earlier.available_at < o.available_at;
+
+-- name: drop_superseded
+DELETE FROM "public"."outbox" AS o WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.lane + 0 = 0;
+
+-- name: expire_superseded
+-- A relay deletes an expired row instead of attempting it.
+UPDATE "public"."outbox" AS o SET expires_after_ms = 0, on_expiry = 'delete'
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state <> 'delivered';
 
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then three parallel arrays: the original's id, the copy's id, and the subscriber.

@@ -50,10 +50,12 @@ WHERE o.id = $1 AND o.state || '' = 'dead' AND o.erased_at IS NULL;
 -- name: redrive
 -- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
 -- columns or in a header. If $2 is true, a due time in the future is kept.
+-- A superseded message, whose time limit is zero, stays expired.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives + 1, 2000000000),
     fencing_token = NULL, leased_until = NULL, retry_at = NULL, settled_at = NULL, reconvert = NULL,
-    on_expiry = CASE WHEN o.expires_after_ms IS NOT NULL OR strpos(o.headers::text, 'outbox-expires') > 0
+    on_expiry = CASE WHEN o.expires_after_ms = 0 AND o.on_expiry = 'delete' THEN o.on_expiry
+        WHEN o.expires_after_ms IS NOT NULL OR strpos(o.headers::text, 'outbox-expires') > 0
         THEN 'deliver' ELSE o.on_expiry END,
     available_at = CASE WHEN o.lane > 0 OR ($2 AND o.available_at > statement_timestamp())
         THEN o.available_at ELSE statement_timestamp() END

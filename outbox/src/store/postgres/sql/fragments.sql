@@ -67,6 +67,13 @@ o.state || '' = 'pending'
     AND ($3 OR o.available_at <= timestamptz 'epoch' + $2 * interval '1 microsecond'
         OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
+-- name: is_not_held
+-- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
+(<<3>> IS NULL OR (
+    SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+    FROM "public"."outbox" AS held
+    WHERE held.topic = <<1>> COLLATE "C" AND held.dedup_key = <<2>> COLLATE "C" AND held.subscriber > '') IS NOT TRUE);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND pause.subscriber IN ('', <<2>>));

@@ -1,6 +1,7 @@
 -- name: one
 -- A delay counts from this statement, not from the start of the transaction. A due time in the past becomes the current time. $16 says
--- whether the publisher chose the id, which is then also a duplicate if a subscriber still has a copy of it.
+-- whether the publisher chose the id, which is then also a duplicate if a subscriber still has a copy of it. `unless_held` is the
+-- fragment `is_not_held` for a dedup key with a period, and otherwise true.
 --
 -- A row in a lane gets a fencing token, so that a claim does not have to update it; see `in_order.sql`. The lanes' watermarks rely
 -- on the transaction having its id before the row's due time is read from the clock.
@@ -13,7 +14,7 @@ SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_a
     CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, $17, <<state>>
 FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
     GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
-WHERE NOT ($16 AND "public"."outbox_has_copies"($1))
+WHERE NOT ($16 AND "public"."outbox_has_copies"($1)) AND <<unless_held>>
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: many
@@ -33,7 +34,7 @@ FROM (
             replacements, delay, at, has_own_id, window_ms, n)
     ORDER BY n
 ) AS message
-WHERE NOT (has_own_id AND "public"."outbox_has_copies"(id))
+WHERE NOT (has_own_id AND "public"."outbox_has_copies"(id)) AND <<unless_held>>
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: one_fresh
@@ -89,15 +90,17 @@ FROM (
 ) AS row (id, key, payload, lane, due_at);
 
 -- name: existing
--- The LIMIT makes the planner look up each key separately.
+-- The LIMIT makes the planner look up each key separately. $5 says for each key whether it has a period, so that copies count too.
 SELECT id, topic, CASE WHEN subscriber = '' THEN dedup_key END, state FROM "public"."outbox" WHERE id = ANY($1::uuid[])
 UNION ALL
 SELECT message_id, topic, NULL, state FROM "public"."outbox" WHERE message_id = ANY($4::uuid[])
 UNION ALL
 SELECT o.id, o.topic, o.dedup_key, o.state
-FROM unnest($2::text[], $3::text[]) AS taken (topic, dedup_key), LATERAL (
-    SELECT id, topic, dedup_key, state FROM "public"."outbox"
-    WHERE topic = taken.topic COLLATE "C" AND dedup_key = taken.dedup_key COLLATE "C" AND subscriber = ''
+FROM unnest($2::text[], $3::text[], $5::boolean[]) AS taken (topic, dedup_key, has_period), LATERAL (
+    SELECT CASE WHEN subscriber = '' THEN id ELSE coalesce(message_id, id) END AS id, topic, dedup_key, state FROM "public"."outbox"
+    WHERE topic = taken.topic COLLATE "C" AND dedup_key = taken.dedup_key COLLATE "C"
+        AND (subscriber = '' OR taken.has_period AND state <> 'dead')
+    ORDER BY subscriber <> '', state <> 'delivered'
     LIMIT 1
 ) AS o;
 

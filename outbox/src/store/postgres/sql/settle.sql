@@ -69,9 +69,11 @@ SELECT id FROM elsewhere WHERE id NOT IN (SELECT id FROM moved);
 
 -- name: keep
 -- If all rows have the same token, as the rows of one claim do, $3 is that token and the pair comparison is skipped.
+-- A dedup key without a period is freed; see `Envelope::options`.
 UPDATE "public"."outbox" AS o
 SET state = 'delivered', attempts = LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
-    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp()
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp(),
+    dedup_key = CASE WHEN o.late_replacements IS NULL THEN o.dedup_key END
 WHERE o.id = ANY($1::uuid[])
     AND (o.fencing_token = $3 OR (o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[])))
     AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)

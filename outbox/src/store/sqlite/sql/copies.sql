@@ -2,22 +2,41 @@
 SELECT topic, subscriber, since FROM "main"."outbox_subscribers"
 WHERE topic = ?1 ORDER BY topic, subscriber;
 
--- name: free_dedup_keys
--- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
--- has an earlier message with the same dedup key would not get the newer one.
-UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
-WHERE id IN (
-    SELECT earlier.id FROM json_each(?1) AS asked
-    CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
-    CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
-    WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '');
+-- name: holders
+-- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
+-- the dead letters. Returns the columns of `Holder`, and takes no locks.
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, ifnull(o.late_replacements, 0) > 0
+FROM json_each(?1) AS asked
+CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
+CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
+WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');
 
--- name: end_replacing
--- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
--- the copies of a message that was published with `replace` therefore get no dedup key.
-UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
-WHERE id IN (SELECT value FROM json_each(?1)) AND late_replacements IS NOT NULL
-    AND EXISTS (SELECT 1 FROM "main"."outbox_settings" WHERE name = 'transition');
+-- name: lock_holders
+-- The transaction has the file's write lock.
+SELECT value FROM json_each(?1);
+
+-- name: free_dedup_keys
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL WHERE id IN (SELECT value FROM json_each(?1));
+
+-- name: take_places
+-- Binds `[[id of a new copy, id of the copy that it supersedes], ...]`. If the earlier copy still waits for its first attempt, the new one
+-- gets its due time. Otherwise a key that is replaced often would never reach the front of a backlog. The expiry stays at the same moment.
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+SET available_at = place.at, expires_from = iif(o.expires_after_ms IS NULL, NULL, place.at),
+    expires_after_ms = o.expires_after_ms + o.expires_from - place.at
+FROM (SELECT asked.value->>0 AS copy, earlier.available_at AS at FROM json_each(?1) AS asked
+    CROSS JOIN "main"."outbox" AS earlier INDEXED BY "sqlite_autoindex_outbox_1" ON earlier.id = asked.value->>1
+    WHERE earlier.state = 'pending' AND earlier.attempts = 0 AND earlier.lane = 0 LIMIT -1) AS place
+WHERE o.id IN (SELECT value->>0 FROM json_each(?1)) AND o.id = place.copy AND place.at < o.available_at;
+
+-- name: drop_superseded
+DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND lane = 0;
+
+-- name: expire_superseded
+-- A relay deletes an expired row instead of attempting it.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET expires_after_ms = 0, on_expiry = 'delete'
+WHERE id IN (SELECT value FROM json_each(?1)) AND state <> 'delivered';
 
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.

@@ -43,10 +43,12 @@ WHERE id = ?1 AND state = 'dead' AND erased_at IS NULL;
 -- name: redrive
 -- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
 -- columns or in a header. If ?2 is true, a due time in the future is kept.
+-- A superseded message, whose time limit is zero, stays expired.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000),
     fencing_token = NULL, leased_until = NULL, retry_at = NULL, settled_at = NULL, reconvert = NULL,
-    on_expiry = iif(expires_after_ms IS NOT NULL OR instr(headers, 'outbox-expires') > 0, 'deliver', on_expiry),
+    on_expiry = CASE WHEN expires_after_ms = 0 AND on_expiry = 'delete' THEN on_expiry
+        WHEN expires_after_ms IS NOT NULL OR instr(headers, 'outbox-expires') > 0 THEN 'deliver' ELSE on_expiry END,
     available_at = iif(lane > 0, available_at,
         max(iif(?2, available_at, 0), {{now}}))
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead' AND erased_at IS NULL;

@@ -68,6 +68,12 @@ o.state = 'pending'
     AND (?3 OR o.available_at <= ?2
         OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
+-- name: is_not_held
+-- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
+(<<3>> IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+    FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
+    WHERE held.topic = <<1>> AND held.dedup_key = <<2>> AND held.subscriber > '') IS NOT 1);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT 1 FROM "main"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND +pause.subscriber IN ('', <<2>>));

@@ -21,8 +21,10 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state =
 
 -- name: keep
 -- A delivered row blocks nothing, so it leaves its key's queue.
+-- A dedup key without a period is freed; see `Envelope::options`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0, settled_at = {{now}}
+SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0, settled_at = {{now}},
+    dedup_key = iif(late_replacements IS NULL, dedup_key, NULL)
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
 
