@@ -7,22 +7,41 @@ use serde_path_to_error::Segment;
 
 use crate::Message;
 
+const UNDECODABLE: &str = "payload can't be decoded";
+
 /// The reason why a payload can't be decoded as its message type.
-///
-/// The text names fields and types. Payload content can reach it in only two ways: as a map key in the path, if the key looks like a
-/// field name, and in an error from the type's own `Deserialize`.
 #[derive(Debug)]
-pub struct Undecodable(String);
+pub struct Undecodable {
+    /// Has no content of the payload, so it may be logged.
+    pub(crate) text: String,
+    /// The path of the offending field, and what is wrong with it. It is never logged, because the path can have a map's key, and the
+    /// type's own `Deserialize` or rules can quote a value.
+    pub(crate) detail: Option<String>,
+}
 
 impl fmt::Display for Undecodable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        match &self.detail {
+            Some(detail) => write!(f, "{}: {detail}", self.text),
+            None => f.write_str(&self.text),
+        }
     }
 }
 
 impl Undecodable {
+    pub(crate) fn plain(text: String) -> Self {
+        Self { text, detail: None }
+    }
+
+    pub(crate) fn with_detail(text: &str, detail: impl fmt::Display) -> Self {
+        Self {
+            text: text.to_owned(),
+            detail: Some(detail.to_string()),
+        }
+    }
+
     pub(crate) fn of_version(version: u32) -> Self {
-        Self(format!(
+        Self::plain(format!(
             "the payload is of version {version}, which this build can't read"
         ))
     }
@@ -41,14 +60,14 @@ pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undec
         M::from_earlier(version, payload)?
     };
     M::validate(&message).map_err(|invalid| {
-        Undecodable(if version == M::VERSION {
-            format!("payload is invalid: {invalid}")
-        } else {
-            format!(
-                "payload of version {version} is invalid as version {}: {invalid}",
+        let text = match version == M::VERSION {
+            true => "payload is invalid".to_owned(),
+            false => format!(
+                "payload of version {version} is invalid as version {}",
                 M::VERSION
-            )
-        })
+            ),
+        };
+        Undecodable::with_detail(&text, invalid)
     })?;
     Ok(message)
 }
@@ -59,7 +78,7 @@ pub(crate) fn is_json(_version: u32, payload: &str) -> Result<(), Undecodable> {
     let checked = serde_json::from_str::<serde::de::IgnoredAny>(payload);
     checked
         .map(drop)
-        .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))
+        .map_err(|error| Undecodable::with_detail(UNDECODABLE, reason(&error)))
 }
 
 /// The start of the error of a dead letter that holds a broker's record. A redrive recognizes sealed records by it.
@@ -78,7 +97,7 @@ fn refuse_record(payload: &str) -> Result<(), Undecodable> {
     }
     let stored: serde_json::Value = serde_json::from_str(payload).unwrap_or_default();
     match stored["outbox-record"]["reason"].as_str() {
-        Some(reason) => Err(Undecodable(format!("{UNREADABLE}: {reason}"))),
+        Some(reason) => Err(Undecodable::with_detail(UNREADABLE, reason)),
         None => Ok(()),
     }
 }
@@ -97,14 +116,14 @@ pub(crate) fn decode_with_path<M: Message>(payload: &str) -> Result<M, Undecodab
     let message = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
         let reason = reason(error.inner());
         match path(error.path()).as_str() {
-            "" => Undecodable(format!("payload can't be decoded: {reason}")),
-            path => Undecodable(format!("payload can't be decoded: `{path}`: {reason}")),
+            "" => Undecodable::with_detail(UNDECODABLE, reason),
+            path => Undecodable::with_detail(UNDECODABLE, format_args!("`{path}`: {reason}")),
         }
     })?;
     // Reject anything that follows the first value.
     deserializer
         .end()
-        .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))?;
+        .map_err(|error| Undecodable::with_detail(UNDECODABLE, reason(&error)))?;
     Ok(message)
 }
 
@@ -139,7 +158,7 @@ pub(crate) fn as_name(key: &str) -> &str {
 }
 
 /// Describes a decoding error without the offending value. serde quotes that value (`invalid type: string "4111…", expected u64`), and
-/// payload content must not reach a log or the `errors` column.
+/// payload content should not reach the `errors` column, which operators read without the permission to see payloads.
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     if error.classify() != Category::Data {

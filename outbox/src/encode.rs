@@ -2,7 +2,11 @@
 
 use std::{fmt, panic::catch_unwind};
 
-use crate::{Message, decode::decode, sink::Sink};
+use crate::{
+    Message,
+    decode::{Undecodable, decode},
+    sink::Sink,
+};
 
 /// A [`Sink`] that sends [`Outgoing::body`](crate::sink::Outgoing::body), which need not be JSON. Only such a sink can be used in a
 /// forward with an [`encode` function](crate::docs::receiving#other-encodings).
@@ -39,10 +43,10 @@ impl Encoder {
         }
     }
 
-    pub(crate) fn encode(self, version: u32, payload: &str) -> Result<Encoded, String> {
+    pub(crate) fn encode(self, version: u32, payload: &str) -> Result<Encoded, Undecodable> {
         let (version, body) = catch_unwind(|| (self.convert)(version, payload))
-            .map_err(|_| "the forward's `encode` function panicked")?
-            .map_err(|error| format!("the message can't be encoded: {error}"))?;
+            .map_err(|_| Undecodable::plain("the forward's `encode` function panicked".to_owned()))?
+            .map_err(|error| Undecodable::with_detail("the message can't be encoded", error))?;
         Ok(Encoded {
             content_type: self.content_type,
             version,

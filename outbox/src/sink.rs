@@ -13,7 +13,7 @@ pub use self::breaker::Breaker;
 use self::omissions::Omissions;
 use crate::{
     HandlerError,
-    decode::is_json,
+    decode::{Undecodable, is_json},
     encode::{Encoded, Encoder},
     event::Read,
     handler::{Answering, AnyState, CallItem, IntoOutcome as _, Outcome, Reply},
@@ -309,7 +309,7 @@ impl Outgoing {
     /// }
     /// ```
     pub fn invalid(self, why: impl fmt::Display) {
-        self.reply(Reply::Undecodable(why.to_string()));
+        self.reply(Reply::Undecodable(Undecodable::plain(why.to_string())));
     }
 
     fn answer(self, result: Result<(), HandlerError>) {

@@ -31,7 +31,7 @@ pub(crate) struct Answer {
 pub(crate) enum Reply {
     Handled(Outcome),
     /// The payload could not be decoded or is invalid.
-    Undecodable(String),
+    Undecodable(crate::decode::Undecodable),
     /// Decoding the payload panicked.
     Panicked(Box<dyn Any + Send>),
     /// The broker did not answer.

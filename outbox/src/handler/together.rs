@@ -96,7 +96,7 @@ pub(crate) fn decoded<M: OwnedMessages>(messages: Vec<CallItem>) -> (Batch<M>, A
                 let delivery = call_item.delivery;
                 return Some(Item { message, delivery });
             }
-            Ok(Err(undecodable)) => Reply::Undecodable(undecodable.to_string()),
+            Ok(Err(undecodable)) => Reply::Undecodable(undecodable),
             Err(panic) => Reply::Panicked(panic),
         };
         call_item.answer(why);

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, panic::catch_unwind, sync::Mutex};
 
-use crate::{Message, decode::decode_with_path};
+use crate::{
+    Message,
+    decode::{Undecodable, as_name, decode_with_path},
+};
 
 /// Logs a failure once for each topic and version. The message is still published, as it would be in a release build.
 pub(super) fn check<M: Message>(payload: &str) {
@@ -23,7 +26,11 @@ pub(super) fn check<M: Message>(payload: &str) {
     });
     let reason = match decoded {
         Ok(Ok(())) => return,
-        Ok(Err(reason)) => reason.to_string(),
+        // serde takes the name of a missing field from the type. Any other detail can quote the payload.
+        Ok(Err(Undecodable { text, detail })) => detail
+            .as_deref()
+            .and_then(missing_field)
+            .map_or(text, str::to_owned),
         Err(_) => "decoding it panicked".to_owned(),
     };
     if REPORTED
@@ -37,4 +44,12 @@ pub(super) fn check<M: Message>(payload: &str) {
             std::any::type_name::<M>()
         );
     }
+}
+
+/// Returns the end of the detail if that is serde's "missing field `name`".
+fn missing_field(detail: &str) -> Option<&str> {
+    const START: &str = "missing field `";
+    let end = &detail[detail.rfind(START)?..];
+    let name = end[START.len()..].strip_suffix('`')?;
+    (as_name(name) == name).then_some(end)
 }

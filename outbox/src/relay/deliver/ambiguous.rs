@@ -33,12 +33,10 @@ impl Deliveries {
             .ambiguous(admitted, id, was_alone, was_blamed);
         let chance = rows.chance;
         rows.settle(number, |leased| match postponed {
-            Some(delay) => self.postponed(
-                served,
-                leased,
-                delay,
-                self.run.setup.error_texts.of(&failed.text),
-            ),
+            Some(delay) => {
+                let why = leased.error_text(&failed.text, None).stored().to_owned();
+                self.postponed(served, leased, delay, why)
+            }
             None => match self.failed(served, leased, &failed, chance) {
                 Verdict::Retry { delay, text } => Verdict::Retry {
                     delay,

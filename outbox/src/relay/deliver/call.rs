@@ -13,10 +13,12 @@ use super::{
     Deliveries,
     batches::grouped,
     rows::{CallRows, Joining},
+    secrets::Secrets,
     span::{batch_span, forward_span},
     user_code::out_of_time,
 };
 use crate::{
+    decode::Undecodable,
     handler::{Answer, CallItem, Failed, Reply},
     meter,
     publish::trace_context,
@@ -231,21 +233,46 @@ fn examined(
             answers: answers.clone(),
         });
     }
+    share_secrets(rows, &messages);
     messages
 }
 
+/// An error of the call can quote the payload of any of its messages.
+fn share_secrets(rows: &mut CallRows, messages: &[CallItem]) {
+    let was_sealed = |message: &&CallItem| {
+        rows.all[message.number]
+            .as_ref()
+            .is_some_and(|row| row.leased.was_sealed)
+    };
+    let payloads = Vec::from_iter(
+        messages
+            .iter()
+            .filter(was_sealed)
+            .map(|message| message.payload.clone()),
+    );
+    if !payloads.is_empty() {
+        let secrets = Arc::new(Secrets::new(payloads));
+        for row in rows.all.iter_mut().flatten() {
+            row.leased.secrets = Some(Arc::clone(&secrets));
+        }
+    }
+}
+
 /// Checks that a message decodes before it goes to a sink. A handler decodes its messages itself.
-fn examine(callee: Callee, version: u32, payload: &str) -> Result<(), String> {
+fn examine(callee: Callee, version: u32, payload: &str) -> Result<(), Undecodable> {
     let Callee::Sink(exit) = callee else {
         return Ok(());
     };
     // This runs user code: `Deserialize` and the validation rules.
     match std::panic::catch_unwind(AssertUnwindSafe(|| (exit.examine)(version, payload))) {
-        Ok(decoded) => decoded.map_err(|error| error.to_string()),
+        Ok(decoded) => decoded,
         Err(panic) => {
             let text = Failed::panicked(&*panic).text;
             dropped(panic);
-            Err(text)
+            Err(Undecodable::with_detail(
+                "decoding the payload panicked",
+                text,
+            ))
         }
     }
 }

@@ -11,8 +11,10 @@ use tokio::time::Instant;
 use super::{
     expiry::{self, Expiring},
     leased::Leased,
+    secrets::Secrets,
 };
 use crate::{
+    decode::Undecodable,
     lifecycle::Reclaim,
     relay::{
         scheduler::{
@@ -131,10 +133,11 @@ impl Leased {
                     let delay = served.availability.missing_key(admitted, self.row.id);
                     deliveries.postponed(served, self, delay, setup.error_texts.of(&text))
                 }
-                false => self.undecodable(&text),
+                false => self.undecodable(&Undecodable::plain(text)),
             }
         })?;
         self.was_sealed = true;
+        self.secrets = Some(Arc::new(Secrets::new(vec![self.row.payload.clone()])));
         Ok(())
     }
 }

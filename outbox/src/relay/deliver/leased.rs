@@ -42,6 +42,8 @@ pub(crate) struct Leased {
     pub(crate) is_sealed: bool,
     /// The payload is stored sealed (encrypted), and has been decrypted.
     pub(super) was_sealed: bool,
+    /// The decrypted payloads of the call that this message is part of, if it has any.
+    pub(super) secrets: Option<Arc<super::secrets::Secrets>>,
     ticket: Ticket,
     /// Set only for ordered topics.
     pub(super) key: Option<LaneKey>,
@@ -109,6 +111,7 @@ impl Leased {
             seq: 0,
             is_sealed: served.route.variant.sealed,
             was_sealed: false,
+            secrets: None,
             ticket,
             key,
             place,

@@ -16,6 +16,7 @@ mod pace;
 pub(super) mod report;
 pub(super) mod rows;
 pub(super) mod run_handler;
+mod secrets;
 pub(super) mod settle;
 mod span;
 mod user_code;

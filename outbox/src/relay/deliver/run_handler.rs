@@ -126,7 +126,7 @@ async fn try_once(
         match started {
             Err(panic) => Ended::Panicked(panic),
             Ok(Err(undecodable)) => {
-                let verdict = leased.undecodable(&undecodable.to_string());
+                let verdict = leased.undecodable(&undecodable);
                 return judged(&span, &leased.lease, verdict);
             }
             Ok(Ok(handler)) => {

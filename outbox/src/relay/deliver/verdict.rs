@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{Deliveries, leased::Leased};
 use crate::{
+    decode::Undecodable,
     handler::{Decision, Failed, Outcome},
     lifecycle::{LONGEST_DELAY, Retry},
     relay::{
@@ -20,12 +21,14 @@ use crate::{
         status::health::Operation,
     },
     row::postponed::POSTPONED,
-    store::{AttemptEnd, AttemptFailure, Verdict},
+    store::{AttemptEnd, AttemptFailure, FailureText, Verdict},
 };
 
 /// The error for a handler that returned without committing the transaction in which it settled the message. If the transaction did
 /// commit, this text is never stored.
 const UNCOMMITTED: &str = "the handler settled the message in a transaction that it did not commit";
+
+const SEALED_REASON: &str = "the reason can quote the sealed payload, so only a rehearsal shows it";
 
 const INTERRUPTED: &str =
     "the relay shut down, and interrupted the call at the end of its grace period";
@@ -78,7 +81,7 @@ impl Deliveries {
             Decision::RetryAfter(delay) => delay,
             _ => Duration::ZERO,
         };
-        let why = self.run.setup.error_texts.of(&failed.text);
+        let why = leased.error_text(&failed.text, None).stored().to_owned();
         let left = failed.until.map(|until| {
             let left = until.duration_since(SystemTime::now()).unwrap_or_default();
             left.min(served.max_unavailable)
@@ -145,9 +148,7 @@ impl Deliveries {
         failed: &Failed,
         chance: f64,
     ) -> Verdict {
-        // The detail may quote the payload, which must not be stored unencrypted.
-        let detail = failed.detail.as_deref().filter(|_| !leased.was_sealed);
-        let text = self.run.setup.error_texts.with_detail(&failed.text, detail);
+        let text = leased.error_text(&failed.text, failed.detail.as_deref());
         let attempt = leased.row.attempts;
         if let Some(delay) = failed.postponed_by {
             return Verdict::PostponedByHandler {
@@ -167,9 +168,22 @@ impl Deliveries {
 }
 
 impl Leased {
+    /// Prepares an error of this message's call to be stored and logged.
+    pub(super) fn error_text(&self, error: &str, detail: Option<&str>) -> FailureText {
+        let texts = &self.setup().error_texts;
+        match &self.secrets {
+            // A detail is expected to quote the payload, possibly in a form that no mask recognizes.
+            Some(secrets) => texts.of(&secrets.mask(error)).into(),
+            None => texts.with_detail(error, detail),
+        }
+    }
+
     /// The verdict for a payload that this build cannot read.
-    pub(super) fn undecodable(&mut self, why: &str) -> Verdict {
-        let text = self.setup().error_texts.of(why).into();
+    pub(super) fn undecodable(&mut self, why: &Undecodable) -> Verdict {
+        let text = match self.was_sealed && why.detail.is_some() {
+            true => format!("{}; {SEALED_REASON}", why.text).into(),
+            false => self.error_text(&why.text, why.detail.as_deref()),
+        };
         self.counted(Verdict::Dead { text })
     }
 

@@ -131,7 +131,9 @@ fn read(entry: &AnyEntry, version: u32, payload: &str) -> Result<(), String> {
     if let Work::Many(Callee::Sink(exit)) = &entry.work {
         (exit.examine)(version, payload).map_err(|error| error.to_string())?;
         if let Some(encoder) = exit.encoder {
-            encoder.encode(version, payload)?;
+            encoder
+                .encode(version, payload)
+                .map_err(|error| error.to_string())?;
         }
     } else if let Some(decode) = entry.info.reads {
         decode(version, payload).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! The detail of an error is stored with the message, and appears nowhere else.
+//! The detail of an error is stored with the message, and appears nowhere else. A sealed payload appears in no error.
 
 use std::sync::{Arc, Mutex};
 
@@ -19,6 +19,8 @@ use outbox_tests::{
 on_every_database![
     a_detail_is_masked_and_stored_but_not_reported,
     a_detail_is_not_stored_for_a_sealed_message,
+    an_error_that_quotes_a_sealed_payload_is_masked,
+    the_error_of_a_decoder_is_not_logged,
 ];
 
 const CARD: &str = "4929123456789012";
@@ -82,4 +84,110 @@ async fn a_detail_is_not_stored_for_a_sealed_message(db: Db) {
     let (stored, reported) = fail_all(&db, |db| Keys::named("one").outbox(db)).await;
     assert_eq!(stored, ["refused"; 6]);
     assert!(!reported.contains("echo"), "{reported}");
+}
+
+/// The stored errors of all dead letters.
+async fn stored_errors(db: &Db) -> String {
+    let letters = outbox_tests::each!(db, pool => db.outbox().dead_letters(pool).list().await);
+    let errors = letters
+        .expect("lists")
+        .into_iter()
+        .flat_map(|letter| letter.errors);
+    errors.map(|error| error.text + "\n").collect()
+}
+
+async fn an_error_that_quotes_a_sealed_payload_is_masked(db: Db) {
+    const OTHER_CARD: &str = "5500 0000 0000 0004";
+    let far = db.clone();
+    let ((), logged) = overheard(move || async move {
+        let db = far.reopened().await;
+        let outbox = Keys::named("2026").outbox(&db);
+        for card in [CARD, OTHER_CARD] {
+            db.publish_to(&outbox, &Task::named(card)).await;
+        }
+        db.publish_to(
+            &outbox,
+            &OtherTask {
+                name: CARD.to_owned(),
+                number: 0,
+            },
+        )
+        .await;
+        let state = Forwarding {
+            // Each message gets an error that quotes all payloads of the call.
+            broker: Broker::new(10, |messages| async {
+                let all = String::from_iter(messages.iter().map(|message| message.payload()));
+                for message in messages {
+                    message.fail(HandlerError::dead_letter(format!("refused {all}")));
+                }
+            }),
+            recorder: Recorder::new(|_| async {
+                Err::<(), _>(HandlerError::dead_letter(format!("refused {CARD}")))
+            }),
+        };
+        let relay = relay!(db, ROUTER, state; outbox(&outbox)).spawn();
+        eventually(LONG, async || relay.counts().dead, |dead| *dead == 3).await;
+        relay.shutdown().await.expect("stops");
+    })
+    .await;
+    let stored = stored_errors(&db).await;
+    assert_eq!(stored.matches("refused").count(), 3, "{stored}");
+    for text in [stored, logged] {
+        assert!(text.contains("refused ***"), "{text}");
+        assert!(
+            !text.contains(CARD) && !text.contains("5500 0000"),
+            "{text}"
+        );
+    }
+}
+
+#[outbox::message(topic = "lab.link")]
+struct Links {
+    by_user: std::collections::BTreeMap<String, Link>,
+}
+
+/// Its error quotes the value, as that of a URL type does.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(try_from = "String")]
+struct Link(String);
+
+impl TryFrom<String> for Link {
+    type Error = String;
+
+    fn try_from(link: String) -> Result<Self, String> {
+        Err(format!("relative URL: {link}"))
+    }
+}
+
+#[outbox::handler]
+async fn follow(_: Links) {}
+
+async fn the_error_of_a_decoder_is_not_logged(db: Db) {
+    static LINKS: Router = outbox::router![follow];
+    let far = db.clone();
+    let ((), logged) = overheard(move || async move {
+        let db = far.reopened().await;
+        let sealed = Keys::named("2026").outbox(&db);
+        for (outbox, user) in [(&db.outbox(), "annabel"), (&sealed, "roberta")] {
+            let by_user = [(user.to_owned(), Link(format!("/reset?token={user}")))].into();
+            db.publish_to(outbox, &Links { by_user }).await;
+        }
+        let relay = outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &LINKS).outbox(&sealed).build().await);
+        assert_eq!(relay.expect("builds").drain().await.expect("drains").dead, 2);
+    })
+    .await;
+    assert!(logged.contains("payload can't be decoded"), "{logged}");
+    assert!(
+        !logged.contains("annabel") && !logged.contains("roberta"),
+        "{logged}"
+    );
+    let stored = stored_errors(&db).await;
+    assert!(
+        stored.contains("`by_user.annabel`: relative URL"),
+        "{stored}"
+    );
+    assert!(
+        stored.contains("rehearsal") && !stored.contains("roberta"),
+        "{stored}"
+    );
 }

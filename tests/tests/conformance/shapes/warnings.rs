@@ -92,7 +92,7 @@ async fn a_debug_build_reports_an_unreadable_payload_once_and_still_publishes() 
     assert!(
         reports
             .iter()
-            .all(|line| line.contains("`line`: missing field `tags`")),
+            .all(|line| line.contains("missing field `tags`")),
         "{said:?}"
     );
 }
