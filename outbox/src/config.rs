@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     Error,
-    seal::{Seal, Sealer},
+    seal::{Seal, Sealer, ShortForm},
     store::{Prepared, Settings, Signature, Table},
 };
 
@@ -46,6 +46,7 @@ impl Outbox {
         OutboxBuilder {
             settings: Settings::default(),
             table: None,
+            is_default: false,
         }
     }
 
@@ -72,7 +73,8 @@ impl Outbox {
             None => Ok(()),
             Some(setting) => Err(Error::config(format!(
                 "a default outbox with a different `{setting}` has already been set or used, and a process has only one; call \
-                 `set_default` before the first publish, migration or relay, and pass any other outbox explicitly"
+                 `set_default`, or build the outbox with `ShortForm::Sealed`, before the first publish, migration or relay, and \
+                 pass any other outbox explicitly"
             ))),
         }
     }
@@ -118,6 +120,7 @@ impl Outbox {
 pub struct OutboxBuilder {
     settings: Settings,
     table: Option<String>,
+    is_default: bool,
 }
 
 impl OutboxBuilder {
@@ -268,16 +271,17 @@ impl OutboxBuilder {
     /// Seals (encrypts) the payload of every message that is published to this outbox. The outbox's relays decrypt it. Default: no
     /// seal.
     ///
-    /// `message.publish(tx)` uses the default outbox, which has no seal unless you [set it](Outbox::set_default).
+    /// `short_form` says whether `message.publish(tx)` seals too, which makes this the default outbox.
     /// See [Sealed payloads](crate::docs::sealing).
     ///
     /// ```
     /// # fn example(keys: impl outbox::seal::Seal) -> Result<(), outbox::Error> {
-    /// let outbox = outbox::Outbox::builder().seal(keys).build()?;
+    /// let outbox = outbox::Outbox::builder().seal(keys, outbox::seal::ShortForm::Sealed).build()?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn seal(mut self, seal: impl Seal) -> Self {
+    pub fn seal(mut self, seal: impl Seal, short_form: ShortForm) -> Self {
+        self.is_default = short_form == ShortForm::Sealed;
         self.settings.seal = Some(Sealer::new(seal));
         self
     }
@@ -292,7 +296,8 @@ impl OutboxBuilder {
     /// # Errors
     ///
     /// [`Error::is_config`] if the table name is not a valid identifier, a limit is zero, the environment's name is empty or contains
-    /// control characters, or a seal is combined with `captured(true)`.
+    /// control characters, or a seal is combined with `captured(true)`. With [`ShortForm::Sealed`], also the errors of
+    /// [`set_default`](Outbox::set_default).
     pub fn build(mut self) -> Result<Outbox, Error> {
         if let Some(name) = &self.table {
             self.settings.table = Table::parse(name)?;
@@ -325,7 +330,11 @@ impl OutboxBuilder {
             // No relay waits for captured messages.
             self.settings.wake = false;
         }
-        Ok(Outbox::with(self.settings))
+        let outbox = Outbox::with(self.settings);
+        if self.is_default {
+            outbox.set_default()?;
+        }
+        Ok(outbox)
     }
 }
 

@@ -88,7 +88,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> 
 #[diagnostic::on_unimplemented(
     message = "`{M}` is `sealed`, but this call would store it unencrypted",
     label = "publishes to the default outbox, which may have no seal",
-    note = "write `outbox.publish(&message, &mut tx)`, with an outbox from `Outbox::builder().seal(keys)`"
+    note = "write `outbox.publish(&message, &mut tx)`, with an outbox from `Outbox::builder().seal(..)`"
 )]
 pub trait WithoutSeal<M> {}
 

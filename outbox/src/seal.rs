@@ -75,6 +75,16 @@ impl SealError {
     }
 }
 
+/// Says whether the short form, `message.publish(&mut tx)`, seals too. Pass it to [`OutboxBuilder::seal`](crate::OutboxBuilder::seal).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShortForm {
+    /// The outbox becomes the [default of the process](crate::Outbox::set_default), so every payload is sealed, also those that handlers
+    /// publish. Build it at the start of `main`.
+    Sealed,
+    /// Only a publish that names this outbox is sealed. The short form keeps using the default outbox, which stores payloads in clear.
+    NotSealed,
+}
+
 /// The prefix of every sealed payload.
 const BEGINNING: &str = r#"{"outbox-sealed":"#;
 

@@ -29,7 +29,7 @@ impl Keys {
     #[must_use]
     pub fn outbox(&self, db: &Db) -> Outbox {
         db.outbox_builder()
-            .seal(self.clone())
+            .seal(self.clone(), outbox::seal::ShortForm::NotSealed)
             .build()
             .expect("an outbox")
     }

@@ -174,7 +174,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     );
     let sealed = switch(
         args.take("sealed"),
-        "write `sealed` without a value: the cipher belongs to the outbox, as in `Outbox::builder().seal(keys)`",
+        "write `sealed` without a value: the cipher belongs to the outbox, as in `Outbox::builder().seal(..)`",
         errors,
     );
     let is_read_elsewhere = switch(

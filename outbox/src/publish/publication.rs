@@ -408,7 +408,7 @@ impl<'m> Publication<'m> {
         if settings.seal.is_none() && self.message.get().needs_seal() {
             return Err(Error::config(format!(
                 "messages of `{}` are `sealed`, but this outbox has no seal; publish them to an outbox from \
-                 `Outbox::builder().seal(keys)`",
+                 `Outbox::builder().seal(..)`",
                 self.message.get().topic()
             )));
         }

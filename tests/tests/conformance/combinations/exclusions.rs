@@ -32,7 +32,7 @@ async fn publish(db: &Db, options: [&str; 2]) -> Result<(), Error> {
     let has = |option| options.contains(&option);
     let mut outbox = db.outbox_builder().captured(has("change data capture"));
     if has("seal") {
-        outbox = outbox.seal(Keys::named("2026"));
+        outbox = outbox.seal(Keys::named("2026"), outbox::seal::ShortForm::NotSealed);
     }
     let outbox = outbox.build()?;
     let message = Any::new(

@@ -2,7 +2,7 @@
 
 use outbox::{
     Outbox, Relay,
-    seal::{Seal, SealError, Sealed},
+    seal::{Seal, SealError, Sealed, ShortForm},
     testing::{self, Kit},
 };
 use outbox_tests::{
@@ -13,6 +13,7 @@ use outbox_tests::{
 
 on_every_database![
     the_short_forms_use_the_outbox_that_was_set,
+    the_short_form_seals_if_the_builder_says_so,
     the_error_for_a_missing_table_names_another_table_first,
 ];
 
@@ -100,12 +101,43 @@ impl Seal for Xor {
     }
 }
 
+async fn the_short_form_seals_if_the_builder_says_so(db: Db) {
+    if has_run_in_own_process() {
+        return;
+    }
+    // This one must leave the default alone.
+    db.outbox_builder()
+        .seal(Xor(1), ShortForm::NotSealed)
+        .build()
+        .expect("valid");
+    db.outbox_builder()
+        .seal(Xor(2), ShortForm::Sealed)
+        .build()
+        .expect("valid");
+    let mut tx = db.begin().await;
+    Task::named("secret")
+        .publish(&mut tx)
+        .await
+        .expect("publishes");
+    tx.commit().await;
+    assert_eq!(db.count("sealed").await, 1);
+    let recorder = Recorder::succeeding();
+    let builder = each!(db, pool => Relay::builder(pool, &TASKS));
+    let relay = builder
+        .state(recorder.clone())
+        .build()
+        .await
+        .expect("builds");
+    relay.drain().await.expect("drains");
+    assert_eq!(recorder.calls()[0].name, "secret");
+}
+
 #[test]
 fn a_sealed_default_can_be_set_again_only_with_the_same_key() {
     if has_run_in_own_process() {
         return;
     }
-    let set = |key| Outbox::builder().seal(Xor(key)).build()?.set_default();
+    let set = |key| Outbox::builder().seal(Xor(key), ShortForm::Sealed).build();
     assert_eq!([1, 1, 2].map(|key| set(key).is_ok()), [true, true, false]);
     assert!(
         Outbox::builder()

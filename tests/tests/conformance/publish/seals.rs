@@ -159,7 +159,7 @@ async fn validation_runs_before_sealing_and_after_opening(db: Db) {
         row(&db, id)
             .await
             .last_text()
-            .starts_with("payload is invalid: `number`")
+            .starts_with("payload is invalid; the reason can quote the sealed payload")
     );
     assert_sealed(&db).await;
 }
@@ -346,7 +346,10 @@ async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {
     }
     tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 0);
-    let captured = db.outbox_builder().captured(true).seal(Keys::named("2026"));
+    let captured = db
+        .outbox_builder()
+        .captured(true)
+        .seal(Keys::named("2026"), outbox::seal::ShortForm::NotSealed);
     assert!(captured.build().expect_err("no relay opens it").is_config());
 }
 

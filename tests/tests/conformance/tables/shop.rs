@@ -110,7 +110,10 @@ static ROUTER: outbox::Router<App> = outbox::router![
 ];
 
 pub(super) fn production(db: &Db) -> Outbox {
-    let builder = db.outbox_builder().environment("prod").seal(Inverting);
+    let builder = db
+        .outbox_builder()
+        .environment("prod")
+        .seal(Inverting, outbox::seal::ShortForm::NotSealed);
     builder.build().expect("an outbox")
 }
 
