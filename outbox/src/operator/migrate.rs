@@ -69,6 +69,9 @@ impl Outbox {
     /// * [`Error::is_connection`] if the database is unreachable.
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<Migrated, Error> {
         let store = store::reach(self.prepared(), pool)?;
+        if let Some(catalog) = store.catalog() {
+            catalog.check_engine().await?;
+        }
         let history = store.versions().await?;
         // The usual start has nothing to apply, and must not wait for a lock.
         if Migrated::of(&history)? == Migrated::UpToDate {

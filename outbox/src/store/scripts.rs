@@ -63,6 +63,8 @@ impl Guards {
             .check(table, self.format, &refusal)
             .replace("<<previous>>", &previous);
         if [SWITCH, DECODE].contains(&script.version) {
+            // The released migrations describe an upgrade under load, and their comments cannot be changed.
+            sql += "-- Stop all older programs first, including publishers, even where the comments below say that those can continue.\n";
             sql += &self.check(table, self.stopped, STILL_RUNNING);
         }
         Ok(sql + &script.sql)

@@ -172,7 +172,6 @@ impl Store for Postgres {
     }
 
     async fn migrate(&self) -> Result<Migrated, Error> {
-        engine::check(self, "migrating the outbox's tables").await?;
         migrate::migrate(self).await
     }
 

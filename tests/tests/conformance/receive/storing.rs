@@ -83,9 +83,9 @@ async fn bad_records_become_dead_letters_with_their_bytes(db: Db) {
     let bad = [
         (Record::new("<order/>").id("1"), "is not JSON", "<order/>"),
         (
-            Record::new(*b"\xff\xfe").id("2"),
+            Record::new(*b"\xff\xfe\0").id("2"),
             "body contains NUL or is not UTF-8",
-            "//4=",
+            "//4A",
         ),
         (Record::new(r#""\u0000""#).id("3"), "U+0000", r"\\u0000"),
         (
