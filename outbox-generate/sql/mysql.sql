@@ -73,7 +73,7 @@ FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
 ON DUPLICATE KEY UPDATE `outbox_inbox`.consumer = `outbox_inbox`.consumer;
 
 -- name: received
-SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result, i.position) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_token CHAR(32) PATH '$[3]')) AS asked
 STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
@@ -88,6 +88,9 @@ FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_position VARCHAR(255) PATH '$[2]',
     m_token CHAR(32) PATH '$[3]')) AS asked
 ON DUPLICATE KEY UPDATE
-    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position), VALUES(token), `outbox_inbox`.token),
-    `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
-    `outbox_inbox`.position = GREATEST(`outbox_inbox`.position, VALUES(position));
+    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position)
+        AND (LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'), VALUES(token), `outbox_inbox`.token),
+    `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position)
+        AND (LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
+    `outbox_inbox`.position = IF((LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'),
+        GREATEST(`outbox_inbox`.position, VALUES(position)), `outbox_inbox`.position);

@@ -14,7 +14,7 @@ FROM (
     FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS message (row, n)) AS message
 WHERE (SELECT copy.id FROM "public"."outbox" AS copy WHERE copy.message_id = (row->>0)::uuid LIMIT 1) IS NULL
     AND (row->>16 IS NULL OR (
-        SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+        SELECT count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
         FROM "public"."outbox" AS held
         WHERE held.topic = (row->>1) COLLATE "C" AND held.dedup_key = (row->>8) COLLATE "C" AND held.subscriber > '') IS NOT TRUE)
 ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
@@ -24,9 +24,13 @@ INSERT INTO "public"."outbox_inbox" (consumer, message, fingerprint)
 SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
+-- name: received
+SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer FROM "public"."outbox_inbox" AS i
+WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::json->>1) COLLATE "C";
+
 -- name: advance
 INSERT INTO "public"."outbox_inbox" AS i (consumer, message, position)
 SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = clock_timestamp()
-WHERE i.position < excluded.position
+WHERE i.position < excluded.position AND (left(i.position, 2) = '~v') = (left(excluded.position, 2) = '~v')
 RETURNING 'newer' AS answer;

@@ -10,7 +10,7 @@ FROM (SELECT key AS n, value, ifnull(CAST(round((julianday('now') - 2440587.5) *
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) AS due
     FROM json_each(?1))
 WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = value->>0)
-    AND (value->>16 IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+    AND (value->>16 IS NULL OR (SELECT sum(held.state <> 'dead') >= max(held.copies)
         FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
         WHERE held.topic = value->>1 AND held.dedup_key = value->>8 AND held.subscriber > '') IS NOT 1)
 ORDER BY n
@@ -21,8 +21,12 @@ RETURNING id AS answer;
 INSERT INTO "main"."outbox_inbox" (consumer, message, fingerprint) VALUES (?1->>0, ?1->>1, ?1->>2)
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
+-- name: received
+SELECT json_array(0, fingerprint, result, position) AS answer FROM "main"."outbox_inbox"
+WHERE consumer = ?1->>0 AND message = ?1->>1;
+
 -- name: advance
 INSERT INTO "main"."outbox_inbox" (consumer, message, position) VALUES (?1->>0, ?1->>1, ?1->>2)
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = excluded.handled_at
-WHERE position < excluded.position
+WHERE position < excluded.position AND (substr(position, 1, 2) = '~v') = (substr(excluded.position, 1, 2) = '~v')
 RETURNING 'newer' AS answer;

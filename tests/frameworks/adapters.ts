@@ -23,7 +23,7 @@ async function work(tx: OutboxDriver): Promise<void> {
     for (const isRepeat of [false, true]) {
         assert.equal((await ledgerPosted.publish(tx, message, { dedup: { key: "once", periodMs: 0 } })).duplicate, isRepeat);
         assert.equal(await inbox.receive(tx, "id"), !isRepeat);
-        assert.equal(await inbox.receiveNewer(tx, "key", "1"), !isRepeat);
+        assert.equal(await inbox.receiveNewer(tx, "key", 1), !isRepeat);
     }
 }
 

@@ -21,6 +21,7 @@ from .validate import OutboxError, _canonical_uuid, _ensure, _storable
 
 _SECRET = re.compile(r"whsec_((?:[A-Za-z0-9+/]{4}){8,}(?:[A-Za-z0-9+/]{2,3})?)=*")
 _DIGITS = re.compile("[0-9]{1,12}")
+_VERSION_MARK = "~v"
 
 
 class Inbox:
@@ -39,12 +40,20 @@ class Inbox:
         """Like `receive`, for an async driver."""
         return await _run_async(tx, lambda link: self._receive(link, message_id))
 
-    def receive_newer(self, tx: OutboxTransaction, key: str, position: str) -> bool:
-        """Returns true if the message's `outbox-position` is beyond all that were received for its key."""
+    def receive_newer(self, tx: OutboxTransaction, key: str, version: int) -> bool:
+        """Returns true if `version`, a number from the payload, is higher than all that were received for its key."""
+        return _run(tx, lambda link: self._advance(link, key, _version_mark(version)))
+
+    async def receive_newer_async(self, tx: AsyncOutboxTransaction, key: str, version: int) -> bool:
+        """Like `receive_newer`, for an async driver."""
+        return await _run_async(tx, lambda link: self._advance(link, key, _version_mark(version)))
+
+    def receive_newer_by_publisher_clock(self, tx: OutboxTransaction, key: str, position: str) -> bool:
+        """Like `receive_newer`, for the header `outbox-position`. If the publisher's clock steps back, a newer message counts as stale."""
         return _run(tx, lambda link: self._advance(link, key, position))
 
-    async def receive_newer_async(self, tx: AsyncOutboxTransaction, key: str, position: str) -> bool:
-        """Like `receive_newer`, for an async driver."""
+    async def receive_newer_by_publisher_clock_async(self, tx: AsyncOutboxTransaction, key: str, position: str) -> bool:
+        """Like `receive_newer_by_publisher_clock`, for an async driver."""
         return await _run_async(tx, lambda link: self._advance(link, key, position))
 
     def _receive(self, link: _Link, message_id: str | uuid.UUID) -> _Steps[bool]:
@@ -53,6 +62,13 @@ class Inbox:
     def _advance(self, link: _Link, key: str, position: str) -> _Steps[bool]:
         _ensure(_storable(position, "position", 255) != "", "position", "must not be empty")
         return _record(link, "advance", [f"{self._consumer}/keys", _inbox_id(key, "key"), position])
+
+
+def _version_mark(version: int) -> str:
+    """With the offset and a fixed width, the marks sort as their numbers do."""
+    is_valid = type(version) is int and -(2**63) <= version < 2**63
+    _ensure(is_valid, "version", "must be a 64-bit integer; for an `outbox-position`, call `receive_newer_by_publisher_clock`")
+    return f"{_VERSION_MARK}{version + 2**63:020}"
 
 
 def _inbox_id(value: str | uuid.UUID, name: str) -> str:
@@ -67,11 +83,14 @@ def _record(link: _Link, statement: str, values: list[str | None]) -> _Steps[boo
         yield from link.enlist(transaction)
     row = [*values, os.urandom(16).hex()]
     changed = yield from link.ask(statement, row)
-    if link.dialect != "mysql":
+    if link.dialect != "mysql" and (changed or statement == "receive"):
         return bool(changed)
+    found = [json.loads(answer) for answer in (yield from link.ask("received", row))]
+    marks = [mark for mark in [values[2], *(answer[3] for answer in found)] if mark is not None]
+    if len({mark.startswith(_VERSION_MARK) for mark in marks}) > 1:
+        raise OutboxError("this inbox cannot compare a version with a position; give the inbox a new name when you switch")
     # The row has this call's token only if this call wrote it.
-    found = yield from link.ask("received", row)
-    return any(json.loads(answer)[0] == 1 for answer in found)
+    return any(answer[0] == 1 for answer in found)
 
 
 class InvalidSignature(OutboxError):

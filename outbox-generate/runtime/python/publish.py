@@ -352,7 +352,7 @@ def _taken_keys(link: _Link, messages: Iterable[Prepared]) -> _Steps[set[tuple[s
 
 
 def _hold_their_key(copies: list[tuple[str, int | None]]) -> bool:
-    """Whether one of the copies was delivered, or every subscriber has one that is not dead."""
+    """Whether every subscriber has a copy that is not dead."""
     alive = [state for state, _ in copies if state != "dead"]
     subscribers = [count for _, count in copies if count is not None]
-    return "delivered" in alive or (bool(subscribers) and len(alive) >= max(subscribers))
+    return bool(subscribers) and len(alive) >= max(subscribers)

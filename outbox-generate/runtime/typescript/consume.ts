@@ -21,12 +21,23 @@ export class Inbox {
         return record(tx, "receive", [this.consumer, inboxId(id, "id"), null]);
     }
 
-    /** Returns true if the message's `outbox-position` is beyond all that were received for its key. */
-    async receiveNewer(tx: OutboxTransaction, key: string, position: string): Promise<boolean> {
+    /** Returns true if `version`, a number from the payload, is higher than all that were received for its key. */
+    async receiveNewer(tx: OutboxTransaction, key: string, version: number | bigint): Promise<boolean> {
+        const isValid = typeof version === "bigint" ? BigInt.asIntN(64, version) === version : Number.isSafeInteger(version);
+        ensure(isValid, "version", "must be a 64-bit integer; for an `outbox-position`, call `receiveNewerByPublisherClock`");
+        // With the offset and a fixed width, the marks sort as their numbers do.
+        const digits = (BigInt(version) + BigInt(2 ** 63)).toString().padStart(20, "0");
+        return record(tx, "advance", [`${this.consumer}/keys`, inboxId(key, "key"), VERSION_MARK + digits]);
+    }
+
+    /** Like `receiveNewer`, for the header `outbox-position`. If the publisher's clock steps back, a newer message counts as stale. */
+    async receiveNewerByPublisherClock(tx: OutboxTransaction, key: string, position: string): Promise<boolean> {
         ensure(storable(position, "position", 255) !== "", "position", "must not be empty");
         return record(tx, "advance", [`${this.consumer}/keys`, inboxId(key, "key"), position]);
     }
 }
+
+const VERSION_MARK = "~v";
 
 function inboxId(id: string, name: string): string {
     ensure(storable(id, name, LONGEST_KEY) !== "", name, "must not be empty");
@@ -39,9 +50,13 @@ async function record(tx: OutboxTransaction, statement: string, values: (string 
     if (transaction !== undefined) await enlist(driver, transaction);
     const row = [...values, randomBytes(16).toString("hex")];
     const changed = await ask(driver, statement, row);
-    if (driver.dialect !== "mysql") return changed.length > 0;
+    if (driver.dialect !== "mysql" && (changed.length > 0 || statement === "receive")) return changed.length > 0;
+    const found = (await ask(driver, "received", row)).map((answer) => JSON.parse(answer) as [number, unknown, unknown, string | null]);
+    const marks = [values[2], ...found.map((answer) => answer[3])].flatMap((mark) => mark ?? []);
+    if (new Set(marks.map((mark) => mark.startsWith(VERSION_MARK))).size > 1)
+        throw new OutboxError("this inbox cannot compare a version with a position; give the inbox a new name when you switch");
     // The row has this call's token only if this call wrote it.
-    return (await ask(driver, "received", row)).some((found) => (JSON.parse(found) as [number])[0] === 1);
+    return found.some((answer) => answer[0] === 1);
 }
 
 /** A request is not from your relay, or is too old. Answer it with 401. */

@@ -339,11 +339,10 @@ async function takenKeys(driver: OutboxDriver, messages: Prepared[]): Promise<Se
         const [id, topic, dedupKey, state, subscriber, , copies] = JSON.parse(row) as SeenRow;
         const key = JSON.stringify([topic, dedupKey]);
         if (subscriber === "") published.push(id);
-        else if (state === "delivered") taken.add(key);
         else if (state !== "dead") alive.set(key, (alive.get(key) ?? 0) + 1);
         if (copies !== null) subscribers.set(key, Math.max(copies, subscribers.get(key) ?? 0));
     }
-    // Copies hold a key if one of them was delivered, or if every subscriber has one that is not dead.
+    // Copies hold a key if every subscriber has one that is not dead.
     for (const [key, count] of alive) if (count >= (subscribers.get(key) ?? Infinity)) taken.add(key);
     for (const row of published.length ? await ask(driver, "lock_seen", published) : [])
         taken.add(JSON.stringify((JSON.parse(row) as unknown[]).slice(1, 3)));

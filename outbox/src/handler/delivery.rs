@@ -239,7 +239,7 @@ impl Delivery {
     ///
     /// Comparing two positions byte by byte gives the order of their messages. The position does not change when the message is
     /// retried or redriven. Forwarded messages carry it in the header `outbox-position`. See
-    /// [`Inbox::receive_newer`](crate::inbox::Inbox::receive_newer).
+    /// [`Inbox::receive_newer_by_publisher_clock`](crate::inbox::Inbox::receive_newer_by_publisher_clock).
     pub fn position(&self) -> Option<&str> {
         self.header(POSITION)
     }

@@ -3,15 +3,18 @@
 #[cfg(feature = "axum-0_8")]
 mod axum;
 mod id;
+mod newer;
 mod request;
+mod request_key;
 mod spellings;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 #[cfg(feature = "axum-0_8")]
-pub use self::axum::{Idempotency, RequestTransaction, Rollback, idempotent};
+pub use self::axum::{Commit, Idempotency, RequestTransaction, Rollback, idempotent};
 pub use self::{
     id::MessageId,
+    newer::Freshness,
     request::{Request, Requested},
 };
 use crate::{
@@ -19,7 +22,7 @@ use crate::{
     error::Kind,
     publish::{Enlist, Enlisted, Publishing, answered},
     row::topic,
-    store::{self, ASKING_THE_INBOX, Handled},
+    store::{ASKING_THE_INBOX, Handled},
 };
 
 /// Records which messages a consumer has handled, so that it can skip duplicates. Each message gets a row, which is written in the
@@ -76,7 +79,7 @@ impl Received {
 pub struct Earlier(Option<String>);
 
 impl Earlier {
-    /// Returns the result that you stored with [`keep`](Inbox::keep), if any.
+    /// Returns the result that you stored with [`keep`](Inbox::keep) or [`keep_result`](Inbox::keep_result), if any.
     ///
     /// # Errors
     ///
@@ -84,16 +87,6 @@ impl Earlier {
     pub fn result<T: DeserializeOwned>(&self) -> Result<Option<T>, serde_json::Error> {
         self.0.as_deref().map(serde_json::from_str).transpose()
     }
-}
-
-/// Whether a message is newer than all messages that were received for its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "an older message must not overwrite what a newer one has written"]
-pub enum Freshness {
-    /// The message is the newest so far.
-    Newer,
-    /// This message, or one that was published after it, has already been received.
-    Older,
 }
 
 impl Inbox {
@@ -154,7 +147,7 @@ impl Inbox {
         Box::pin(async move {
             let message = message.spellings()?;
             let Enlisted(mut on) = enlisted?;
-            let receive = message.receive(&outbox, &mut on, consumer, None);
+            let receive = message.receive(&outbox, &mut on, consumer);
             Ok(match answered(&outbox, ASKING_THE_INBOX, receive).await? {
                 None => Received::First,
                 Some(Handled { result, .. }) => Received::Again(Earlier(result)),
@@ -169,7 +162,7 @@ impl Inbox {
     ///
     /// [`Error::is_invalid`] if the message was not received, or the result can't be serialized as JSON. See
     /// [`receive`](Self::receive) for other errors.
-    pub fn keep<'t, Via, T: Enlist<Via> + ?Sized>(
+    pub fn keep_result<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageId>,
         result: &impl Serialize,
@@ -193,68 +186,9 @@ impl Inbox {
             match answered(&outbox, ASKING_THE_INBOX, keep).await? {
                 true => Ok(()),
                 false => Err(Error::new(Kind::Inbox(
-                    "can't keep a result for a message that was not received; call `receive` first",
+                    "can't keep a result for a message or request that was not received; call `receive` first",
                 ))),
             }
-        })
-    }
-
-    /// Records the latest position of a key, and returns whether this message is the newest for that key. Use it to skip stale
-    /// messages from a broker that does not preserve order.
-    ///
-    /// Take `position` from [`Delivery::position`](crate::Delivery::position) or from the header `outbox-position`. Only messages of
-    /// ordered topics have a position.
-    ///
-    /// Positions come from the clock of the publisher's database. After that clock steps back, a newer message can count as stale.
-    ///
-    /// ```no_run
-    /// # #[cfg(feature = "postgres")]
-    /// # async fn example(pool: sqlx::PgPool, account: &str, cents: i64, position: &str) -> Result<(), Box<dyn std::error::Error>> {
-    /// use outbox::inbox::{Freshness, Inbox};
-    ///
-    /// static BALANCES: Inbox = Inbox::new("balances");
-    ///
-    /// let mut tx = pool.begin().await?;
-    /// if BALANCES.receive_newer(account, position, &mut tx).await? == Freshness::Newer {
-    ///     sqlx::query("UPDATE balances SET cents = $1 WHERE account = $2").bind(cents).bind(account).execute(&mut *tx).await?;
-    /// }
-    /// tx.commit().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// See [`receive`](Self::receive).
-    pub fn receive_newer<'t, Via, T: Enlist<Via> + ?Sized>(
-        &self,
-        key: impl Into<MessageId>,
-        position: impl Into<MessageId>,
-        tx: &'t mut T,
-    ) -> Publishing<'t, Freshness> {
-        // A consumer's name can't contain `/`, so this name never collides with one.
-        let outbox = self.outbox();
-        let keys = format!("{}/keys", self.consumer);
-        let key = key.into();
-        let position = position.into();
-        let enlisted = tx.enlist();
-        Box::pin(async move {
-            let key = key.spellings()?;
-            let position = position.checked()?;
-            let Enlisted(mut on) = enlisted?;
-            let advance = async {
-                let mut is_newer = true;
-                let rows = key.rows(&outbox, &mut on, &keys).await?;
-                for row in rows {
-                    is_newer &=
-                        store::advance(outbox.prepared(), &mut on, &keys, row, &position).await?;
-                }
-                Ok(is_newer)
-            };
-            Ok(match answered(&outbox, ASKING_THE_INBOX, advance).await? {
-                true => Freshness::Newer,
-                false => Freshness::Older,
-            })
         })
     }
 }

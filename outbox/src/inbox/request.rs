@@ -1,6 +1,8 @@
 //! Client requests that carry an `Idempotency-Key`.
 
-use super::{Earlier, Inbox, MessageId, spellings::Spellings};
+use serde::Serialize;
+
+use super::{Earlier, Inbox, MessageId, request_key::RequestKey};
 use crate::{
     Error,
     publish::{Enlist, Enlisted, Publishing, answered},
@@ -12,6 +14,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Request {
     inbox: Inbox,
+    client: String,
     key: MessageId,
     fingerprint: Option<String>,
 }
@@ -24,8 +27,11 @@ pub enum Requested {
     First,
     /// The request was already processed. Respond with the stored result.
     Again(Earlier),
-    /// The first request with this key is still in progress. Respond with 409. This occurs only on Postgres: on other databases, the
-    /// second request waits for the first.
+    /// The first request with this key is still in progress. Respond with 409. On other databases than Postgres, the second request
+    /// waits for the first instead.
+    ///
+    /// You also get this if version 0.1 has recorded the same key and content without a client, because that result may be another
+    /// client's.
     Running,
     /// The key was already used for a different request. Respond with 422.
     Different,
@@ -34,18 +40,21 @@ pub enum Requested {
 impl Inbox {
     /// Describes a request that a client retries with the same key until it gets a response, as with HTTP's `Idempotency-Key`.
     ///
+    /// Each client has its own keys. Pass an id that stays the same across retries, such as that of the authenticated user, and not a
+    /// token that can be renewed. The inbox stores only a hash of the client and the key.
+    ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
-    /// # async fn example(pool: sqlx::PgPool, key: Option<&str>, body: &str) -> Result<(u16, String), Box<dyn std::error::Error>> {
+    /// # async fn example(pool: sqlx::PgPool, user: &str, key: Option<&str>, body: &str) -> Result<(u16, String), Box<dyn std::error::Error>> {
     /// use outbox::inbox::{Inbox, Requested};
     ///
     /// static REFUNDS: Inbox = Inbox::new("refunds");
     ///
     /// let mut tx = pool.begin().await?;
-    /// Ok(match REFUNDS.request(key).fingerprint(body).receive(&mut tx).await? {
+    /// Ok(match REFUNDS.request(user, key).fingerprint(body).receive(&mut tx).await? {
     ///     Requested::First => {
     ///         let answer = "refunded"; // make the refund itself in `tx` too
-    ///         REFUNDS.keep(key, &answer, &mut tx).await?;
+    ///         REFUNDS.keep(user, key, &answer, &mut tx).await?;
     ///         tx.commit().await?;
     ///         (200, answer.to_owned())
     ///     }
@@ -55,11 +64,31 @@ impl Inbox {
     /// })
     /// # }
     /// ```
-    pub fn request(&self, key: impl Into<MessageId>) -> Request {
+    pub fn request(&self, client: &str, key: impl Into<MessageId>) -> Request {
         Request {
             inbox: self.clone(),
+            client: client.to_owned(),
             key: key.into(),
             fingerprint: None,
+        }
+    }
+
+    /// Stores the result of a [request](Self::request) that was received in the same transaction. If this client repeats the request,
+    /// [`Earlier::result`] returns that result.
+    ///
+    /// # Errors
+    ///
+    /// See [`keep_result`](Self::keep_result).
+    pub fn keep<'t, Via, T: Enlist<Via> + ?Sized>(
+        &self,
+        client: &str,
+        key: impl Into<MessageId>,
+        result: &impl Serialize,
+        tx: &'t mut T,
+    ) -> Publishing<'t, ()> {
+        match RequestKey::new(client, key.into()) {
+            Ok(key) => self.keep_result(key.row, result, tx),
+            Err(error) => Box::pin(async { Err(error) }),
         }
     }
 }
@@ -76,25 +105,24 @@ impl Request {
     ///
     /// # Errors
     ///
-    /// See [`Inbox::receive`]. A request without a key fails with [`Error::is_invalid`](crate::Error::is_invalid), to which you should
-    /// respond with 400.
+    /// See [`Inbox::receive`]. A request without a key or a client fails with [`Error::is_invalid`](crate::Error::is_invalid), to which
+    /// you should respond with 400.
     pub fn receive<'t, Via, T: Enlist<Via> + ?Sized>(
         self,
         tx: &'t mut T,
     ) -> Publishing<'t, Requested> {
         let enlisted = tx.enlist();
         Box::pin(async move {
-            let key = self.key.spellings()?;
+            let key = RequestKey::new(&self.client, self.key)?;
             let Enlisted(mut on) = enlisted?;
             let fingerprint = self.fingerprint.as_deref();
+            let is_same = |row: &Handled| row.fingerprint.as_deref() == fingerprint;
             Ok(
-                match claim(&self.inbox, &mut on, &key, fingerprint).await? {
+                match claim(&self.inbox, &mut on, &key, fingerprint, is_same).await? {
                     Claim::Won => Requested::First,
-                    Claim::Running => Requested::Running,
-                    Claim::Finished(row) if row.fingerprint.as_deref() != fingerprint => {
-                        Requested::Different
-                    }
-                    Claim::Finished(row) => Requested::Again(Earlier(row.result)),
+                    Claim::Running | Claim::OfUnknownClient => Requested::Running,
+                    Claim::Finished { row, .. } if !is_same(&row) => Requested::Different,
+                    Claim::Finished { row, .. } => Requested::Again(Earlier(row.result)),
                 },
             )
         })
@@ -108,28 +136,57 @@ pub(super) enum Claim {
     /// Another open transaction holds the key's row.
     Running,
     /// A request with this key has committed.
-    Finished(Handled),
+    Finished {
+        row: Handled,
+        /// Whether this transaction now holds the key.
+        #[cfg_attr(
+            not(feature = "axum-0_8"),
+            expect(dead_code, reason = "only the middleware runs a request again")
+        )]
+        is_held: bool,
+    },
+    /// Version 0.1 has recorded the same request without its client. Running it could repeat it, and a replay could leak the response.
+    OfUnknownClient,
 }
 
+/// `is_same` says whether a row was stored for this very request.
 pub(super) async fn claim(
     inbox: &Inbox,
     on: &mut On<'_>,
-    key: &Spellings,
+    key: &RequestKey,
     fingerprint: Option<&str>,
+    is_same: impl Fn(&Handled) -> bool + Send,
 ) -> Result<Claim, Error> {
     let outbox = inbox.outbox();
     let consumer = inbox.consumer;
     let prepared = outbox.prepared();
-    let claim = async {
-        let is_free = store::is_free(prepared, on, consumer, &key.canonical).await?;
-        if is_free {
-            let earlier = key.receive(&outbox, on, consumer, fingerprint).await?;
-            return Ok(earlier.map_or(Claim::Won, Claim::Finished));
+    let claim = async move {
+        let is_held = store::is_free(prepared, on, consumer, &key.row).await?;
+        store::verify_on_sqlite(prepared, on).await?;
+        let candidates = [std::slice::from_ref(&key.row), &key.named, &key.unnamed].concat();
+        let stored = store::stored_spellings(prepared, on, consumer, &candidates).await?;
+        for name in candidates.iter().filter(|name| stored.contains(name)) {
+            if *name == key.row && is_held {
+                // `receive` reads this row, and locks it.
+                break;
+            }
+            match store::handled(prepared, on, consumer, name).await? {
+                // The holder of the lock may be just another repeat of a finished request.
+                Some(row) if !key.unnamed.contains(name) => {
+                    return Ok(Claim::Finished {
+                        row,
+                        is_held: false,
+                    });
+                }
+                Some(row) if is_same(&row) => return Ok(Claim::OfUnknownClient),
+                _ => {}
+            }
         }
-        // The holder of the lock may be just another repeat of a finished request.
-        let row = key.rows(&outbox, on, consumer).await?[0];
-        let earlier = store::handled(prepared, on, consumer, row).await?;
-        Ok(earlier.map_or(Claim::Running, Claim::Finished))
+        if !is_held {
+            return Ok(Claim::Running);
+        }
+        let earlier = store::receive(prepared, on, consumer, &key.row, fingerprint).await?;
+        Ok(earlier.map_or(Claim::Won, |row| Claim::Finished { row, is_held }))
     };
     answered(&outbox, ASKING_THE_INBOX, claim).await
 }

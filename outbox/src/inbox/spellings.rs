@@ -74,10 +74,9 @@ impl Spellings {
         outbox: &Outbox,
         on: &mut On<'_>,
         consumer: &str,
-        fingerprint: Option<&str>,
     ) -> Result<Option<Handled>, Error> {
         let row = self.rows(outbox, on, consumer).await?[0];
-        store::receive(outbox.prepared(), on, consumer, row, fingerprint).await
+        store::receive(outbox.prepared(), on, consumer, row, None).await
     }
 
     /// Stores a result in the row of this id. Returns whether there is one.
@@ -91,10 +90,10 @@ impl Spellings {
         let prepared = outbox.prepared();
         store::verify_on_sqlite(prepared, on).await?;
         // The usual case needs no lookup.
-        if store::keep_result(prepared, on, consumer, &self.canonical, result).await? {
+        if store::keep_result(prepared, on, consumer, &self.canonical, Some(result)).await? {
             return Ok(true);
         }
         let row = self.rows(outbox, on, consumer).await?[0];
-        store::keep_result(prepared, on, consumer, row, result).await
+        store::keep_result(prepared, on, consumer, row, Some(result)).await
     }
 }

@@ -80,7 +80,7 @@ pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
 pub(crate) use self::admin::testing;
 pub use self::admin::unrouted::Unrouted;
 #[cfg(feature = "axum-0_8")]
-pub(crate) use self::by_text::{roll_back_request, start_request};
+pub(crate) use self::by_text::{end_request, roll_back_request, start_request};
 #[cfg(feature = "sqlx-0_8")]
 pub use self::driver::Sqlx08Connection;
 #[cfg(feature = "sqlite")]
@@ -117,8 +117,8 @@ pub(crate) use self::{
     amend::{Amended, Amendment, Target, amend},
     announcement::{Announcement, Written},
     by_text::{
-        ASKING_THE_INBOX, Handled, Stage, advance, handled, is_free, keep_result, predecessor,
-        receive, replace, settle, stored_spellings, supersede, verify_on_sqlite,
+        ASKING_THE_INBOX, Handled, Stage, VERSION_MARK, advance, handled, is_free, keep_result,
+        predecessor, receive, replace, settle, stored_spellings, supersede, verify_on_sqlite,
     },
     catalog::{
         AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,

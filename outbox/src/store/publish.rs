@@ -68,23 +68,26 @@ pub(crate) struct Envelope {
     pub(crate) fresh: bool,
 }
 
+/// The statements `replace` and `holders` have the same number. Stored rows have counts of up to 100 in that column.
+const REPLACES: i32 = 1_000;
+
 impl Envelope {
     /// The values of the columns `expires_after_ms`, `on_expiry` and `late_replacements`.
     ///
     /// The last one marks a dedup key that is freed with the delivery, and that a subscriber's new copy takes from an earlier one. It is 0
-    /// for a period of zero, and positive for `replace`, whose copy also supersedes the earlier one. A `dedup_window_ms` of 0 would not do:
+    /// for a period of zero, and [`REPLACES`] for `replace`, whose copy also supersedes the earlier one. A `dedup_window_ms` of 0 would not do:
     /// relays of 0.1 remember such a row until their next purge, whereas they delete these rows, and skip no subscriber.
     pub(super) fn options(&self) -> (Option<i64>, Option<&'static str>, Option<i32>) {
         let ends_with_delivery = self.dedup_key.is_some() && self.dedup_window_ms.is_none();
         (
             self.expires.map(Expires::millis),
             self.expires.map(|expires| expires.then().column()),
-            ends_with_delivery.then_some(self.replaces.into()),
+            ends_with_delivery.then_some(if self.replaces { REPLACES } else { 0 }),
         )
     }
 
     /// Whether the message has a dedup key with a positive period. It is then also a duplicate if subscribers' copies *hold* the key:
-    /// one of them was delivered, or every subscriber has one that is not dead. Otherwise the fan-out decides for each subscriber.
+    /// every subscriber has one that is not dead. Otherwise the fan-out decides for each subscriber.
     pub(super) fn has_period(&self) -> bool {
         self.dedup_key.is_some() && self.dedup_window_ms.is_some()
     }

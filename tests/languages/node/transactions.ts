@@ -18,7 +18,7 @@ async function expectStored(expected: string[]): Promise<void> {
         rows.map((row) => ledgerPosted.parse(row.body)),
         expected.map(message),
     );
-    assert.equal((await execute("SELECT 1 FROM outbox_inbox")).length, expected.length ? 2 : 0);
+    assert.equal((await execute("SELECT 1 FROM outbox_inbox")).length, expected.length ? 3 : 0);
     await execute("DELETE FROM outbox");
     await execute("DELETE FROM outbox_inbox");
 }
@@ -44,7 +44,12 @@ async function work(tx: OutboxTransaction): Promise<void> {
         ["1", false],
         ["3", true],
     ] as const)
-        assert.equal(await inbox.receiveNewer(tx, "k", position), newer);
+        assert.equal(await inbox.receiveNewerByPublisherClock(tx, "k", position), newer);
+    for (const version of [-1, 9, 10]) assert.ok(await inbox.receiveNewer(tx, "v", version));
+    assert.ok(!(await inbox.receiveNewer(tx, "v", BigInt(9))));
+    await assert.rejects(inbox.receiveNewer(tx, "k", 9), /cannot compare/);
+    await assert.rejects(inbox.receiveNewerByPublisherClock(tx, "v", "9"), /cannot compare/);
+    await assert.rejects(inbox.receiveNewer(tx, "v", 1.5), /64-bit integer/);
 }
 
 async function expectRefused(tx: OutboxTransaction): Promise<void> {
@@ -54,10 +59,11 @@ async function expectRefused(tx: OutboxTransaction): Promise<void> {
     await expectStored([]);
 }
 
-// Subscribers' copies hold a key against a period if one was delivered, or if every subscriber has one that is not dead.
+// Subscribers' copies hold a key against a period if every subscriber has one that is not dead.
 if (url.startsWith("mysql")) await execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */");
 for (const [states, periodMs, duplicate] of [
-    [["delivered", "dead"], 1, true],
+    [["delivered", "dead"], 1, false],
+    [["delivered", "pending"], 1, true],
     [["pending", "pending"], 1, true],
     [["pending", "dead"], 1, false],
     [["delivered", "delivered"], 0, false],

@@ -39,7 +39,7 @@ def expect_stored(*expected: str) -> None:
     """Checks the committed messages and their order, and empties the tables."""
     rows = execute(f"SELECT CAST(payload AS {'CHAR' if PARTS.scheme == 'mysql' else 'text'}) FROM outbox ORDER BY available_at, seq")
     TestCase().assertEqual([ledger_posted.parse(row[0]) for row in rows], list(map(message, expected)))
-    assert len(list(execute("SELECT 1 FROM outbox_inbox"))) == (2 if expected else 0)
+    assert len(list(execute("SELECT 1 FROM outbox_inbox"))) == (3 if expected else 0)
     execute("DELETE FROM outbox")
     execute("DELETE FROM outbox_inbox")
 
@@ -51,7 +51,11 @@ def work(tx: OutboxTransaction) -> None:
     messages = [prepare(message(KEPT), id=own, dedup=dedup), prepare(message(""), id=own), prepare(message(""), dedup=dedup)]
     assert [result.duplicate for result in publish_all(tx, messages)] == [False, True, True]
     assert [INBOX.receive(tx, own), INBOX.receive(tx, own.hex.upper())] == [True, False]
-    assert [INBOX.receive_newer(tx, "k", position) for position in "213"] == [True, False, True]
+    assert [INBOX.receive_newer_by_publisher_clock(tx, "k", position) for position in "213"] == [True, False, True]
+    assert [INBOX.receive_newer(tx, "v", version) for version in [-1, 9, 10, 9]] == [True, True, True, False]
+    raises(OutboxError, INBOX.receive_newer, tx, "k", 9)
+    raises(OutboxError, INBOX.receive_newer_by_publisher_clock, tx, "v", "9")
+    raises(OutboxError, INBOX.receive_newer, tx, "v", "11")
 
 
 def expect_refused(tx: OutboxTransaction) -> None:
@@ -96,7 +100,8 @@ async def expect_atomic_async(tx: AsyncOutboxTransaction, begin: AsyncBegin, sav
         raises(OutboxError, ledger_posted.publish, tx, message("blocking"))
         await ledger_posted.publish_all_async(tx, [message(KEPT)])
         assert [await INBOX.receive_async(tx, "a"), await INBOX.receive_async(tx, "a")] == [True, False]
-        assert await INBOX.receive_newer_async(tx, "k", "1")
+        assert await INBOX.receive_newer_by_publisher_clock_async(tx, "k", "1")
+        assert await INBOX.receive_newer_async(tx, "v", 1)
         await undone(savepoint)
     expect_stored(KEPT)
 
@@ -113,11 +118,12 @@ def with_statements() -> None:
 
 
 def with_copies() -> None:
-    """Subscribers' copies hold a key against a period if one was delivered, or if every subscriber has one that is not dead."""
+    """Subscribers' copies hold a key against a period if every subscriber has one that is not dead."""
     if PARTS.scheme == "mysql":
         execute("SET autocommit = 1 /*M! , innodb_snapshot_isolation = OFF */")
     for states, days, duplicate in (
-        (("delivered", "dead"), 1, True),
+        (("delivered", "dead"), 1, False),
+        (("delivered", "pending"), 1, True),
         (("pending", "pending"), 1, True),
         (("pending", "dead"), 1, False),
         (("delivered", "delivered"), 0, False),

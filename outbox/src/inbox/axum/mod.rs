@@ -1,30 +1,31 @@
 //! The `Idempotency-Key` middleware for axum: a request's work and its response commit in one transaction.
 
-mod key;
+mod markers;
 mod stored;
 
-use std::{convert::Infallible, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use axum_0_8::{
     body::{Body, Bytes, to_bytes},
     extract::{OriginalUri, Request, State},
-    http::{HeaderMap, StatusCode, Uri, request},
+    http::{StatusCode, Uri, request},
     middleware::Next,
-    response::{IntoResponse, IntoResponseParts, Response, ResponseParts},
+    response::{IntoResponse, Response},
 };
 use sqlx::{Pool, Transaction};
 use tokio::sync::{Mutex, MutexGuard};
 
+pub use self::markers::{Commit, Rollback};
 use self::stored::StoredResponse;
 use super::{
     Inbox,
     request::{Claim, claim, fingerprint},
-    spellings::Spellings,
+    request_key::RequestKey,
 };
 use crate::{
     Error,
     error::Context as _,
-    publish::{Enlist as _, EnlistedDatabase, answered, guarded::Guarded},
+    publish::{Enlist, Enlisted, EnlistedDatabase, answered, guarded::Guarded},
     store::{self, Handled},
 };
 
@@ -33,12 +34,35 @@ const DOING: &str = "processing a request";
 /// The maximum size of a request body or a response body, in bytes.
 const LARGEST: usize = 2 * 1024 * 1024;
 
-/// The state of the [`idempotent`] middleware: an inbox, and the pool of its database.
-#[derive(Debug)]
+const HEADER: &str = "idempotency-key";
+
+/// The state of the [`idempotent`] middleware: an inbox, the pool of its database, and the function that identifies a client.
 pub struct Idempotency<DB: sqlx::Database> {
     inbox: Inbox,
     pool: Pool<DB>,
-    client: Option<fn(&HeaderMap) -> String>,
+    client: Arc<Identify>,
+}
+
+type Identify = dyn Fn(&request::Parts) -> Option<String> + Send + Sync;
+
+impl<DB: sqlx::Database> Idempotency<DB> {
+    /// Creates the state. Requests are recorded in `inbox`, using connections from `pool`.
+    ///
+    /// Each client has its own keys. `client` returns who has sent a request, usually from an extension that your authentication layer
+    /// has inserted. If it returns `None` or an empty text, the request gets 401. Return an id that stays the same across retries, and not
+    /// a token that can be renewed. The inbox stores only a hash of it.
+    #[must_use]
+    pub fn new(
+        inbox: &Inbox,
+        pool: Pool<DB>,
+        client: impl Fn(&request::Parts) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            inbox: inbox.clone(),
+            pool,
+            client: Arc::new(client),
+        }
+    }
 }
 
 impl<DB: sqlx::Database> Clone for Idempotency<DB> {
@@ -46,28 +70,16 @@ impl<DB: sqlx::Database> Clone for Idempotency<DB> {
         Self {
             inbox: self.inbox.clone(),
             pool: self.pool.clone(),
-            client: self.client,
+            client: Arc::clone(&self.client),
         }
     }
 }
 
-impl<DB: sqlx::Database> Idempotency<DB> {
-    /// Creates the state. Requests are recorded in `inbox`, using connections from `pool`.
-    #[must_use]
-    pub fn new(inbox: &Inbox, pool: Pool<DB>) -> Self {
-        Self {
-            inbox: inbox.clone(),
-            pool,
-            client: None,
-        }
-    }
-
-    /// Sets a function that identifies the client from a request's headers, so that each client has its own keys. Without it, two
-    /// clients that send the same request with the same key get the same response.
-    #[must_use]
-    pub fn client(mut self, client: fn(&HeaderMap) -> String) -> Self {
-        self.client = Some(client);
-        self
+impl<DB: sqlx::Database> fmt::Debug for Idempotency<DB> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Idempotency")
+            .field("inbox", &self.inbox)
+            .finish_non_exhaustive()
     }
 }
 
@@ -88,34 +100,11 @@ impl<DB: sqlx::Database> RequestTransaction<DB> {
     }
 }
 
-/// Add this to a response to undo the handler's work and still store the response for repeats of the request.
-///
-/// Use it when a statement has failed. Without it, MySQL and SQLite commit the statements before the failed one, and Postgres commits
-/// nothing.
-///
-/// ```
-/// # use axum_0_8 as axum;
-/// use axum::{http::StatusCode, response::IntoResponse};
-///
-/// fn already_refunded() -> impl IntoResponse {
-///     (StatusCode::CONFLICT, outbox::inbox::Rollback, "this order is already refunded")
-/// }
-/// ```
-#[derive(Debug, Clone, Copy)]
-pub struct Rollback;
-
-impl IntoResponseParts for Rollback {
-    type Error = Infallible;
-
-    fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
-        parts.extensions_mut().insert(self);
-        Ok(parts)
-    }
-}
-
-impl IntoResponse for Rollback {
-    fn into_response(self) -> Response {
-        (self, ()).into_response()
+/// Lets a handler publish on the result of [`RequestTransaction::lock`].
+#[diagnostic::do_not_recommend]
+impl<DB: EnlistedDatabase> Enlist for MutexGuard<'_, Transaction<'static, DB>> {
+    fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
+        (**self).enlist()
     }
 }
 
@@ -130,35 +119,67 @@ impl IntoResponse for Rollback {
 ///
 /// static REFUNDS: Inbox = Inbox::new("refunds");
 ///
+/// /// Your authentication layer inserts this into the request.
+/// #[derive(Clone)]
+/// struct User {
+///     id: i64,
+/// }
+///
+/// #[outbox::message(topic = "refunds.requested")]
+/// struct RefundRequested {
+///     user: i64,
+/// }
+///
 /// async fn refund(
+///     Extension(user): Extension<User>,
 ///     Extension(tx): Extension<RequestTransaction<sqlx::Postgres>>,
 /// ) -> Result<&'static str, StatusCode> {
 ///     let mut tx = tx.lock().await;
-///     let refunded = sqlx::query("UPDATE orders SET refunded = true").execute(&mut **tx).await;
-///     refunded.map(|_| "refunded").map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+///     let update = sqlx::query("UPDATE orders SET refunded = true WHERE customer = $1").bind(user.id);
+///     update.execute(&mut **tx).await.or(Err(StatusCode::INTERNAL_SERVER_ERROR))?;
+///     RefundRequested { user: user.id }.publish(&mut tx).await.or(Err(StatusCode::INTERNAL_SERVER_ERROR))?;
+///     Ok("refunded")
 /// }
 ///
+/// let idempotency = Idempotency::new(&REFUNDS, pool, |request| Some(request.extensions.get::<User>()?.id.to_string()));
+/// // Add the authentication layer after this one, so that it runs first.
 /// Router::new()
 ///     .route("/refunds", post(refund))
-///     .route_layer(from_fn_with_state(Idempotency::new(&REFUNDS, pool), idempotent::<sqlx::Postgres>))
+///     .route_layer(from_fn_with_state(idempotency, idempotent::<sqlx::Postgres>))
+/// # }
+/// ```
+///
+/// A public endpoint has no users, so all its requests come from one client. Anyone who repeats a request with its key then gets the
+/// response, so have the browser send a random UUID as the key:
+///
+/// ```no_run
+/// # #[cfg(feature = "postgres")]
+/// # fn app(pool: sqlx::PgPool) {
+/// use outbox::inbox::{Idempotency, Inbox};
+///
+/// static SIGN_UPS: Inbox = Inbox::new("sign-ups");
+///
+/// let idempotency = Idempotency::new(&SIGN_UPS, pool, |_| Some("public".to_owned()));
 /// # }
 /// ```
 ///
 /// | the handler responds with | its work is | a repeat |
 /// |---|---|---|
-/// | 5xx, 408, 425 or 429 | rolled back | runs the handler again |
-/// | another status and [`Rollback`] | rolled back | gets the stored response |
-/// | another status, including 4xx | committed | gets the stored response |
+/// | 2xx or 3xx | committed, unless the response has [`Rollback`] | gets the stored response |
+/// | 401, 403, 408, 425 or 429 | rolled back, unless the response has [`Commit`] | runs the handler again |
+/// | another 4xx | rolled back, unless the response has [`Commit`] | gets the stored response |
+/// | 5xx | rolled back | runs the handler again |
 ///
-/// A request without a key gets 400, unless its method is GET, HEAD, OPTIONS or TRACE. A key that was used for another method, URI or
-/// body gets 422. A replay has the original's headers, except `Set-Cookie` and other credentials. Request and response bodies can
-/// have up to 2 MiB. The [reference](crate::docs::message_limits) has the details.
+/// GET, HEAD, OPTIONS and TRACE requests reach the handler untouched, without a transaction. Any other request gets 401 without a client,
+/// and 400 without a key. A key that the client has used for another method, URI or body gets 422. A replay has the original's headers,
+/// except `Set-Cookie` and other credentials. Request and response bodies can have up to 2 MiB. The
+/// [reference](crate::docs::message_limits) has the details.
 pub async fn idempotent<DB: EnlistedDatabase>(
     State(idempotency): State<Idempotency<DB>>,
     request: Request,
     next: Next,
 ) -> Response {
-    if request.method().is_safe() && !request.headers().contains_key(key::HEADER) {
+    if request.method().is_safe() {
         return next.run(request).await;
     }
     match run_once(&idempotency, request, next).await {
@@ -177,6 +198,10 @@ enum Refused {
 }
 
 impl Refused {
+    const NO_CLIENT: Self = Self::Because(
+        StatusCode::UNAUTHORIZED,
+        "this request needs an authenticated client",
+    );
     const NO_KEY: Self = Self::Because(
         StatusCode::BAD_REQUEST,
         "send an `Idempotency-Key` of up to 1,024 bytes",
@@ -188,6 +213,10 @@ impl Refused {
     const RUNNING: Self = Self::Because(
         StatusCode::CONFLICT,
         "the first request with this `Idempotency-Key` is still in progress",
+    );
+    const OF_UNKNOWN_CLIENT: Self = Self::Because(
+        StatusCode::CONFLICT,
+        "a request with this `Idempotency-Key` was already processed, but its response is not available",
     );
     const DIFFERENT: Self = Self::Because(
         StatusCode::UNPROCESSABLE_ENTITY,
@@ -215,8 +244,14 @@ async fn run_once<DB: EnlistedDatabase>(
     next: Next,
 ) -> Result<Response, Refused> {
     let (parts, body) = request.into_parts();
+    let client = client(&parts)
+        .filter(|client| !client.is_empty())
+        .ok_or(Refused::NO_CLIENT)?;
     let body = to_bytes(body, LARGEST).await.or(Err(Refused::TOO_LARGE))?;
-    let key = key::of(&parts.headers, *client).ok_or(Refused::NO_KEY)?;
+    let sent = parts.headers.get(HEADER).and_then(|key| key.to_str().ok());
+    let key = sent
+        .and_then(|sent| RequestKey::of_header(&client, sent).ok())
+        .ok_or(Refused::NO_KEY)?;
     // `nest` strips its prefix from `parts.uri`, and the prefix may name the resource.
     let uri = parts
         .extensions
@@ -227,50 +262,74 @@ async fn run_once<DB: EnlistedDatabase>(
     let tx = Mutex::new(DB::begin(pool).await.context(DOING)?);
     let mut tx = Guarded::new(tx, |tx| DB::abandon(tx.into_inner()));
     let mut on = tx.get_mut().enlist()?.0;
-    match claim(inbox, &mut on, &key, Some(&fingerprint)).await? {
-        Claim::Won => answered(&inbox.outbox(), DOING, store::start_request(&mut on)).await?,
+    let is_same = |row: &Handled| is_of_request(row, &fingerprint, &parts, &body);
+    let is_rerun = match claim(inbox, &mut on, &key, Some(&fingerprint), is_same).await? {
+        Claim::Won => false,
         Claim::Running => return Err(Refused::RUNNING),
-        Claim::Finished(row) => return replay(&row, &fingerprint, &parts, &body),
-    }
+        Claim::OfUnknownClient => return Err(Refused::OF_UNKNOWN_CLIENT),
+        Claim::Finished { row, .. } if !is_same(&row) => return Err(Refused::DIFFERENT),
+        Claim::Finished { row, is_held } => match row.result {
+            Some(_) => return replay(&row),
+            // The work was committed with a response that is not stored, so the handler runs again.
+            None if is_held => true,
+            None => return Err(Refused::RUNNING),
+        },
+    };
+    answered(&inbox.outbox(), DOING, store::start_request(&mut on)).await?;
 
     let tx = RequestTransaction(Arc::new(tx));
     let mut request = Request::from_parts(parts, Body::from(body));
     request.extensions_mut().insert(tx.clone());
     let response = next.run(request).await;
-    if invites_a_retry(response.status()) {
+    if !commits_work(&response) && !is_stored(response.status()) {
         if let Some(tx) = Arc::into_inner(tx.0) {
             abandon(inbox, tx).await;
         }
         return Ok(response);
     }
-    commit(inbox, &key, tx, response).await
+    commit(inbox, &key, tx, response, is_rerun).await
 }
 
-/// Stores the response, and commits it with the handler's work or, after a [`Rollback`], alone.
+/// Commits the handler's work, the response, or both.
 async fn commit<DB: EnlistedDatabase>(
     inbox: &Inbox,
-    key: &Spellings,
+    key: &RequestKey,
     tx: RequestTransaction<DB>,
     response: Response,
+    is_rerun: bool,
 ) -> Result<Response, Refused> {
+    let commits_work = commits_work(&response);
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, LARGEST).await;
     let body = body.map_err(|_| Refused::internal("the response is too large to be stored"))?;
     // A task that the handler spawned may still hold the transaction.
     let mut tx = Arc::into_inner(tx.0)
         .ok_or_else(|| Refused::internal("the request's transaction is still in use"))?;
-    if parts.extensions.get::<Rollback>().is_some() {
-        let mut on = tx.get_mut().enlist()?.0;
-        answered(&inbox.outbox(), DOING, store::roll_back_request(&mut on)).await?;
-    }
-    let stored = serde_json::json!(StoredResponse::of(&parts, &body)).to_string();
+    let stored = is_stored(parts.status)
+        .then(|| serde_json::json!(StoredResponse::of(&parts, &body)).to_string());
     let outbox = inbox.outbox();
-    let mut on = tx.get_mut().enlist()?.0;
-    let keep = key.keep(&outbox, &mut on, inbox.consumer, &stored);
+    let keep = async {
+        let mut on = tx.get_mut().enlist()?.0;
+        if !commits_work {
+            store::roll_back_request(&mut on).await?;
+        } else if is_rerun {
+            // A new row would vanish if the database had ended the transaction, but this one was committed earlier.
+            store::end_request(&mut on).await?;
+        }
+        store::verify_on_sqlite(outbox.prepared(), &mut on).await?;
+        store::keep_result(
+            outbox.prepared(),
+            &mut on,
+            inbox.consumer,
+            &key.row,
+            stored.as_deref(),
+        )
+        .await
+    };
     match answered(&outbox, DOING, keep).await {
         Ok(true) => tx.unguarded().into_inner().commit().await.context(DOING)?,
-        // Postgres can't commit after a failed statement. A 4xx does not claim that work was done, so the client still gets it.
-        _ if parts.status.is_client_error() => abandon(inbox, tx).await,
+        // The database has ended the transaction, as MySQL does after a deadlock. The response claims no work, so the client still gets it.
+        _ if !commits_work => abandon(inbox, tx).await,
         Ok(false) => {
             return Err(Refused::Because(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -295,9 +354,15 @@ async fn abandon<DB: EnlistedDatabase>(
     let _ = answered(&inbox.outbox(), DOING, rollback).await;
 }
 
-/// Whether the status tells the client to send the same request again, so that the response is not final.
-fn invites_a_retry(status: StatusCode) -> bool {
-    status.is_server_error() || matches!(status.as_u16(), 408 | 425 | 429)
+fn commits_work(response: &Response) -> bool {
+    let (status, markers) = (response.status(), response.extensions());
+    let is_refused = status.is_client_error() && markers.get::<Commit>().is_none();
+    !(status.is_server_error() || is_refused || markers.get::<Rollback>().is_some())
+}
+
+/// Whether the response is final. After the other statuses, a client sends the same request again, later or with new credentials.
+fn is_stored(status: StatusCode) -> bool {
+    !(status.is_server_error() || matches!(status.as_u16(), 401 | 403 | 408 | 425 | 429))
 }
 
 fn fingerprint_at(uri: &Uri, request: &request::Parts, body: &Bytes) -> String {
@@ -305,21 +370,18 @@ fn fingerprint_at(uri: &Uri, request: &request::Parts, body: &Bytes) -> String {
     fingerprint(&[line.as_bytes(), body].concat())
 }
 
-/// Returns the stored response, if the row belongs to this request.
-fn replay(
-    row: &Handled,
-    fingerprint: &str,
-    request: &request::Parts,
-    body: &Bytes,
-) -> Result<Response, Refused> {
-    let result = row.result.as_deref();
-    let stored: Option<StoredResponse> = result.and_then(|json| serde_json::from_str(json).ok());
+fn is_of_request(row: &Handled, fingerprint: &str, request: &request::Parts, body: &Bytes) -> bool {
     let matches = |fingerprint: &str| row.fingerprint.as_deref() == Some(fingerprint);
-    let is_legacy = stored.as_ref().is_some_and(StoredResponse::is_legacy);
-    if !(matches(fingerprint) || is_legacy && matches(&fingerprint_at(&request.uri, request, body)))
-    {
-        return Err(Refused::DIFFERENT);
-    }
-    let response = stored.and_then(StoredResponse::replay);
+    matches(fingerprint)
+        || (stored_response(row).is_some_and(|it| it.is_legacy())
+            && matches(&fingerprint_at(&request.uri, request, body)))
+}
+
+fn replay(row: &Handled) -> Result<Response, Refused> {
+    let response = stored_response(row).and_then(StoredResponse::replay);
     response.ok_or_else(|| Refused::internal("the stored response can't be read"))
+}
+
+fn stored_response(row: &Handled) -> Option<StoredResponse> {
+    serde_json::from_str(row.result.as_deref()?).ok()
 }

@@ -25,7 +25,7 @@ impl ClockWatch {
         if step > TOLERANCE {
             tracing::warn!(
                 "the database's clock has stepped back by about {step:.0?}; for that long, new messages can overtake earlier ones \
-                 of their key, and `receive_newer` can skip them; make the server's time service slew the clock instead"
+                 of their key, and `receive_newer_by_publisher_clock` can skip them; make the server's time service slew the clock instead"
             );
         }
     }

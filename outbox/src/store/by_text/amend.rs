@@ -191,11 +191,15 @@ impl Amending<'_, '_> {
             return Ok(Some(row));
         }
         let asked = json!([queue.topic, key, queue.subscriber]);
-        let sql = statements.find_by_dedup_key.of(dialect);
-        let mut row = self.rows(sql, &asked).await?.pop();
+        let find = statements.find_by_dedup_key.of(dialect);
+        let mut row = self.rows(find, &asked).await?.pop();
         if takes_copies || row.is_none() && queue.is_published() {
             let sql = statements.find_copies_by_key.of(dialect);
             let copies = self.rows(sql, &asked).await?;
+            // A statement that has waited for a handler does not see the successor that the handler has published under the same key.
+            if row.is_none() && dialect == Dialect::Postgres {
+                row = self.rows(find, &asked).await?.pop();
+            }
             // Subscribers may still have different messages with this key.
             let newest = copies
                 .iter()

@@ -103,7 +103,7 @@ fn held(copies: &[&Seen]) -> Vec<Existing> {
         copies.retain(|copy| copy.state != "dead");
         let is_whole = subscribers.is_some_and(|subscribers| copies.len() >= subscribers);
         let delivered = copies.iter().find(|copy| copy.state == "delivered");
-        delivered.or(copies.first().filter(|_| is_whole)).copied()
+        delivered.or(copies.first()).filter(|_| is_whole).copied()
     });
     let holders = holders.map(|copy| Existing {
         id: copy.message_id.unwrap_or(copy.id),

@@ -16,6 +16,12 @@ pub(crate) struct Handled {
     pub(crate) result: Option<String>,
 }
 
+/// The answer of the statement `received`: whether the token matches, the fingerprint, the result and the mark.
+type Stored = (u8, Option<String>, Option<String>, Option<String>);
+
+/// Begins a key's mark that is a version. Any other mark is a position. The statement `advance` has the same text.
+pub(crate) const VERSION_MARK: &str = "~v";
+
 /// The name of the operation in the inbox's errors.
 pub(crate) const ASKING_THE_INBOX: &str = "querying the inbox";
 
@@ -61,7 +67,7 @@ pub(crate) async fn receive(
             return Ok(None);
         }
         if let Some(found) = ask(on, &statements.received, &asked).await? {
-            let (is_mine, fingerprint, result): (u8, _, _) = read(&found)?;
+            let (is_mine, fingerprint, result, _): Stored = read(&found)?;
             return Ok((is_mine == 0).then_some(Handled {
                 fingerprint,
                 result,
@@ -84,7 +90,7 @@ pub(crate) async fn handled(
     let Some(found) = ask(on, &outbox.by_text().received, &asked).await? else {
         return Ok(None);
     };
-    let (_, fingerprint, result): (u8, _, _) = read(&found)?;
+    let (_, fingerprint, result, _): Stored = read(&found)?;
     Ok(Some(Handled {
         fingerprint,
         result,
@@ -108,6 +114,13 @@ pub(crate) async fn roll_back_request(on: &mut On<'_>) -> Result<(), Error> {
     .await
 }
 
+/// Fails if the transaction of [`start_request`] has ended.
+#[cfg(feature = "axum-0_8")]
+pub(crate) async fn end_request(on: &mut On<'_>) -> Result<(), Error> {
+    on.execute("ending a request", "RELEASE SAVEPOINT outbox_request")
+        .await
+}
+
 /// Whether no other transaction is handling the message. Returns true on databases that can't tell without waiting.
 pub(crate) async fn is_free(
     outbox: &Prepared,
@@ -126,7 +139,7 @@ pub(crate) async fn keep_result(
     on: &mut On<'_>,
     consumer: &str,
     message: &str,
-    result: &str,
+    result: Option<&str>,
 ) -> Result<bool, Error> {
     let statements = outbox.by_text();
     let asked = json!([consumer, message, result]).to_string();
@@ -137,28 +150,33 @@ pub(crate) async fn keep_result(
     })
 }
 
-/// Advances a key to this position. Returns false if the key is already at or beyond it.
+/// Advances a key to this mark. Returns false if the key is already at or beyond it, and fails if it has a mark of the other kind.
 pub(crate) async fn advance(
     outbox: &Prepared,
     on: &mut On<'_>,
     consumer: &str,
     key: &str,
-    position: &str,
+    mark: &str,
 ) -> Result<bool, Error> {
     let statements = outbox.by_text();
     let token = Uuid::new_v4();
-    let asked = json!([consumer, key, position, token.simple().to_string()]).to_string();
+    let asked = json!([consumer, key, mark, token.simple().to_string()]).to_string();
     let is_newer = ask(on, &statements.advance, &asked).await?.is_some();
-    if on.dialect() != Dialect::Mysql {
-        return Ok(is_newer);
+    if is_newer && on.dialect() != Dialect::Mysql {
+        return Ok(true);
     }
-    match ask(on, &statements.received, &asked).await? {
-        Some(found) => {
-            let (is_mine, _, _): (u8, Option<String>, Option<String>) = read(&found)?;
-            Ok(is_mine == 1)
-        }
-        None => Ok(false),
+    let Some(found) = ask(on, &statements.received, &asked).await? else {
+        return Ok(false);
+    };
+    let (is_mine, _, _, stored): Stored = read(&found)?;
+    let is_version = |mark: &str| mark.starts_with(VERSION_MARK);
+    if stored.is_some_and(|stored| is_version(&stored) != is_version(mark)) {
+        return Err(Error::config(
+            "this inbox cannot compare a version with a position, and has the other kind for this key; use one of `receive_newer` and \
+             `receive_newer_by_publisher_clock` for all its keys, and give the inbox a new name when you switch",
+        ));
     }
+    Ok(is_mine == 1)
 }
 
 async fn ask(on: &mut On<'_>, sql: &Worded, asked: &str) -> Result<Option<String>, Error> {

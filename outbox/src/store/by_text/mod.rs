@@ -22,13 +22,13 @@ use uuid::Uuid;
 #[cfg(feature = "mysql")]
 pub(super) use self::dedup_keys::taken_keys;
 #[cfg(feature = "axum-0_8")]
-pub(crate) use self::inbox::{roll_back_request, start_request};
+pub(crate) use self::inbox::{end_request, roll_back_request, start_request};
 #[cfg(feature = "testing")]
 pub(super) use self::waiting::waiting;
 pub(super) use self::{amend::amend, publish::insert};
 pub(crate) use self::{
     inbox::{
-        ASKING_THE_INBOX, Handled, advance, handled, is_free, keep_result, receive,
+        ASKING_THE_INBOX, Handled, VERSION_MARK, advance, handled, is_free, keep_result, receive,
         stored_spellings,
     },
     replace::{Stage, predecessor, replace, supersede},

@@ -26,7 +26,7 @@ async fn refund(
         .execute(&mut **tx)
         .await
         .map_err(|_| StatusCode::BAD_GATEWAY)?;
-    let published = Task::named("refunded").publish(&mut *tx).await;
+    let published = Task::named("refunded").publish(&mut tx).await;
     published.map_err(|_| StatusCode::BAD_GATEWAY)?;
     match &*body {
         b"fail" => Err(StatusCode::INTERNAL_SERVER_ERROR),
@@ -71,9 +71,12 @@ async fn a_repeated_request_is_processed_once() {
         .migrate_inbox(&postgres.pool)
         .await
         .expect("migrates");
-    let idempotency = Idempotency::new(&REFUNDS, postgres.pool.clone()).client(|headers| {
-        let client = headers.get("client").and_then(|name| name.to_str().ok());
-        client.unwrap_or_default().to_owned()
+    let idempotency = Idempotency::new(&REFUNDS, postgres.pool.clone(), |request| {
+        let client = request
+            .headers
+            .get("client")
+            .and_then(|name| name.to_str().ok());
+        Some(client.unwrap_or("one").to_owned())
     });
     let app = Router::new()
         .route("/refunds", post(refund))

@@ -10,12 +10,15 @@ use std::{
 
 use axum::{
     Extension, Router,
+    extract::Request,
     http::{HeaderValue, StatusCode},
-    middleware::from_fn_with_state,
+    middleware::{from_fn_with_state, map_request},
     response::{AppendHeaders, IntoResponse as _, Response},
     routing::post,
 };
-use outbox::inbox::{Idempotency, Inbox, RequestTransaction, Requested, Rollback, idempotent};
+use outbox::inbox::{
+    Commit, Idempotency, Inbox, RequestTransaction, Requested, Rollback, idempotent,
+};
 use outbox_tests::{Db, each, on_every_database, recorder::Task};
 use tokio::task::JoinSet;
 
@@ -27,10 +30,13 @@ on_every_database! {
         a_response_that_invites_a_retry_is_not_stored,
         concurrent_repeats_of_a_finished_request_are_replayed,
         a_replay_has_the_headers_but_no_cookie,
-        a_safe_method_needs_no_key,
+        a_safe_method_passes_through,
         a_statement_that_timed_out_costs_the_pool_no_connection,
-        a_client_error_commits_by_default,
-        a_rollback_undoes_the_work_and_stores_the_response,
+        a_key_belongs_to_its_client,
+        a_client_error_commits_only_if_asked,
+        a_committed_refusal_that_invites_a_retry_is_not_stored,
+        a_client_error_is_sent_although_the_transaction_has_ended,
+        a_refusal_undoes_the_work_and_stores_the_response,
         quotes_and_uuid_spellings_give_the_same_key,
         requests_stored_by_an_earlier_release_are_replayed,
     ],
@@ -41,7 +47,7 @@ static REFUNDS: Inbox = Inbox::new("refunds");
 
 /// A handler that pays and publishes, and then does what the request's body says. Each response has a new `x-run` header.
 macro_rules! routes {
-    ($database:ty, $pool:expr, $inbox:expr, $by_client:expr) => {{
+    ($database:ty, $pool:expr, $inbox:expr) => {{
         async fn refund(
             Extension(tx): Extension<RequestTransaction<$database>>,
             body: String,
@@ -58,7 +64,7 @@ macro_rules! routes {
                 .build()
                 .expect("an outbox");
             let id = outbox
-                .publish(&published, &mut *tx)
+                .publish(&published, &mut tx)
                 .await
                 .expect("publishes")
                 .id;
@@ -68,7 +74,7 @@ macro_rules! routes {
                     null.execute(&mut **tx)
                         .await
                         .expect_err("violates NOT NULL");
-                    (StatusCode::CONFLICT, Rollback, "violated").into_response()
+                    (StatusCode::CONFLICT, "violated").into_response()
                 }
                 "time out" => {
                     let mut statement = pin!(
@@ -82,7 +88,17 @@ macro_rules! routes {
                     })
                     .await
                 }
-                "decline" => (StatusCode::PAYMENT_REQUIRED, Rollback, "declined").into_response(),
+                "undo" => (StatusCode::SEE_OTHER, Rollback, "undone").into_response(),
+                "end" => {
+                    sqlx::raw_sql("ROLLBACK")
+                        .execute(&mut **tx)
+                        .await
+                        .expect("ends");
+                    StatusCode::CONFLICT.into_response()
+                }
+                status if status.starts_with("commit ") => {
+                    (status[7..].parse::<StatusCode>().expect("a status"), Commit).into_response()
+                }
                 status => (
                     status.parse::<StatusCode>().expect("a status"),
                     AppendHeaders(HEADERS),
@@ -98,10 +114,9 @@ macro_rules! routes {
             );
             response
         }
-        let mut idempotency = Idempotency::new(&$inbox, $pool.clone());
-        if $by_client {
-            idempotency = idempotency.client(|_| "ann".to_owned());
-        }
+        let idempotency = Idempotency::new(&$inbox, $pool.clone(), |request| {
+            request.extensions.get::<User>().map(|user| user.0.clone())
+        });
         Router::new()
             .route(
                 "/refunds",
@@ -120,21 +135,36 @@ const HEADERS: [(&str, &str); 6] = [
     ("set-cookie", "session=secret"),
 ];
 
-/// Serves `/refunds`, `/accounts/{account}/refunds` and, with keys for each client, `/clients/refunds`.
+#[derive(Clone)]
+struct User(String);
+
+/// The token is the user's name, followed by a number that each renewal changes.
+async fn authenticate(mut request: Request) -> Request {
+    let token = request
+        .headers()
+        .get("authorization")
+        .and_then(|token| token.to_str().ok());
+    if let Some(name) = token.map(|token| token.trim_end_matches(char::is_numeric).to_owned()) {
+        request.extensions_mut().insert(User(name));
+    }
+    request
+}
+
+/// Serves `/refunds` and `/accounts/{account}/refunds`.
 async fn serve(db: &Db) -> SocketAddr {
     prepare(db).await;
     each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("migrates");
     let inbox = REFUNDS.beside(&db.outbox());
-    let routes = |by_client: bool| -> Router {
+    let routes = || -> Router {
         match db {
-            Db::Postgres(db) => routes!(sqlx::Postgres, db.pool, inbox, by_client),
-            Db::Mysql(db) => routes!(sqlx::MySql, db.pool, inbox, by_client),
-            Db::Sqlite(db) => routes!(sqlx::Sqlite, db.pool, inbox, by_client),
+            Db::Postgres(db) => routes!(sqlx::Postgres, db.pool, inbox),
+            Db::Mysql(db) => routes!(sqlx::MySql, db.pool, inbox),
+            Db::Sqlite(db) => routes!(sqlx::Sqlite, db.pool, inbox),
         }
     };
-    let app = routes(false)
-        .nest("/accounts/{account}", routes(false))
-        .nest("/clients", routes(true));
+    let app = routes()
+        .nest("/accounts/{account}", routes())
+        .layer(map_request(authenticate));
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
         .expect("a port");
@@ -160,12 +190,25 @@ impl Answer {
 
 /// `request` is a method and a path.
 async fn send(server: SocketAddr, request: &str, key: Option<&str>, body: &str) -> Answer {
+    send_as(Some("ann1"), server, request, key, body).await
+}
+
+async fn send_as(
+    token: Option<&str>,
+    server: SocketAddr,
+    request: &str,
+    key: Option<&str>,
+    body: &str,
+) -> Answer {
+    let token = token
+        .map(|token| format!("Authorization: {token}\r\n"))
+        .unwrap_or_default();
     let key = key
         .map(|key| format!("Idempotency-Key: {key}\r\n"))
         .unwrap_or_default();
     let length = body.len();
     let request = format!(
-        "{request} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{key}Content-Length: {length}\r\n\r\n{body}"
+        "{request} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{token}{key}Content-Length: {length}\r\n\r\n{body}"
     );
     let exchange = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(server).expect("connects");
@@ -223,7 +266,7 @@ async fn a_statement_that_timed_out_costs_the_pool_no_connection(db: Db) {
 
 async fn a_response_that_invites_a_retry_is_not_stored(db: Db) {
     let server = serve(&db).await;
-    for status in ["429", "408", "425", "503"] {
+    for status in ["401", "403", "429", "408", "425", "503"] {
         let (first, second) = (
             refund(server, "a", status).await,
             refund(server, "a", status).await,
@@ -256,7 +299,7 @@ async fn a_repeat_that_holds_the_lock_causes_no_409(db: Db) {
     let server = serve(&db).await;
     refund(server, "a", "201").await;
     let mut open = db.begin().await;
-    let repeat = REFUNDS.request("a").receive(&mut open).await;
+    let repeat = REFUNDS.request("ann", "a").receive(&mut open).await;
     assert!(matches!(repeat, Ok(Requested::Different)), "{repeat:?}");
     assert_eq!(refund(server, "a", "201").await.status, 201);
     assert_eq!(refund(server, "a", "200").await.status, 422);
@@ -280,7 +323,7 @@ async fn a_replay_has_the_headers_but_no_cookie(db: Db) {
     );
 }
 
-async fn a_safe_method_needs_no_key(db: Db) {
+async fn a_safe_method_passes_through(db: Db) {
     let server = serve(&db).await;
     for (request, status) in [
         ("GET /refunds", 200),
@@ -295,20 +338,61 @@ async fn a_safe_method_needs_no_key(db: Db) {
             "{request}"
         );
     }
+    let listed = send_as(None, server, "GET /refunds", Some("a"), "").await;
+    assert_eq!(listed.body, "listed");
+    assert_eq!(db.scalar("SELECT COUNT(*) FROM outbox_inbox").await, 0);
 }
 
-async fn a_client_error_commits_by_default(db: Db) {
+async fn a_key_belongs_to_its_client(db: Db) {
+    let server = serve(&db).await;
+    let post = async |token| {
+        send_as(token, server, "POST /refunds", Some("checkout-1"), "201")
+            .await
+            .without_cookie()
+    };
+    let (of_ann, of_bob) = (post(Some("ann1")).await, post(Some("bob1")).await);
+    assert_eq!([of_ann.status, of_bob.status], [201; 2]);
+    assert_ne!(of_ann, of_bob);
+    assert_eq!(post(Some("ann2")).await, of_ann, "the token was renewed");
+    assert_eq!(post(None).await.status, 401);
+    assert_eq!(post(Some("1")).await.status, 401, "the name is empty");
+    assert_eq!(rows(&db).await, (2, 2));
+    assert_eq!(
+        db.scalar("SELECT COUNT(*) FROM outbox_inbox WHERE message LIKE '%ann%'")
+            .await,
+        0
+    );
+}
+
+async fn a_client_error_commits_only_if_asked(db: Db) {
     let server = serve(&db).await;
     for _ in 0..2 {
         assert_eq!(refund(server, "a", "402").await.status, 402);
+        assert_eq!(refund(server, "b", "commit 402").await.status, 402);
+        assert_eq!(refund(server, "c", "commit 500").await.status, 500);
         assert_eq!(rows(&db).await, (1, 1));
     }
 }
 
-async fn a_rollback_undoes_the_work_and_stores_the_response(db: Db) {
+async fn a_committed_refusal_that_invites_a_retry_is_not_stored(db: Db) {
     let server = serve(&db).await;
-    for (body, status) in [("violate", 409), ("decline", 402)] {
-        let first = refund(server, body, body).await;
+    for runs in 1..=2 {
+        assert_eq!(refund(server, "a", "commit 401").await.status, 401);
+        assert_eq!(rows(&db).await, (runs, runs));
+    }
+}
+
+async fn a_client_error_is_sent_although_the_transaction_has_ended(db: Db) {
+    let server = serve(&db).await;
+    assert_eq!(refund(server, "a", "end").await.status, 409);
+    assert_eq!(rows(&db).await, (0, 0));
+    assert_eq!(refund(server, "a", "201").await.status, 201);
+}
+
+async fn a_refusal_undoes_the_work_and_stores_the_response(db: Db) {
+    let server = serve(&db).await;
+    for (body, status) in [("violate", 409), ("422", 422), ("undo", 303)] {
+        let first = refund(server, body, body).await.without_cookie();
         assert_eq!(first.status, status, "{first:?}");
         assert_eq!(rows(&db).await, (0, 0), "{body}");
         assert_eq!(refund(server, body, body).await, first);
@@ -317,14 +401,19 @@ async fn a_rollback_undoes_the_work_and_stores_the_response(db: Db) {
 
 async fn quotes_and_uuid_spellings_give_the_same_key(db: Db) {
     let server = serve(&db).await;
-    for request in ["POST /refunds", "POST /clients/refunds"] {
+    for token in ["ann", "bob"] {
         for key in [
             "\"a\"",
             "a",
             "\"8E03978E-40D5-43E8-BC93-6894A57F9324\"",
             "8e03978e40d543e8bc936894a57f9324",
         ] {
-            assert_eq!(send(server, request, Some(key), "201").await.status, 201);
+            assert_eq!(
+                send_as(Some(token), server, "POST /refunds", Some(key), "201")
+                    .await
+                    .status,
+                201
+            );
         }
     }
     assert_eq!(rows(&db).await, (4, 4));
@@ -333,7 +422,7 @@ async fn quotes_and_uuid_spellings_give_the_same_key(db: Db) {
     }
 }
 
-/// The rows are as commit d47032a wrote them: the key as it was sent, a fingerprint of `POST /refunds` with the body `201`
+/// The rows are as commit d47032a wrote them: the key as it was sent and the client, a fingerprint of `POST /refunds` with the body `201`
 /// wherever the route was nested, and a response with three fields.
 async fn requests_stored_by_an_earlier_release_are_replayed(db: Db) {
     const FINGERPRINT: &str = "11-587a3e62497bbfaa";
@@ -343,7 +432,7 @@ async fn requests_stored_by_an_earlier_release_are_replayed(db: Db) {
         Db::Mysql(_) => (", token", ", UNHEX(REPEAT('ab', 16))"),
         _ => ("", ""),
     };
-    let quoted_uuid = format!("\"{UUID}\"\nann");
+    let quoted_uuid = format!("\"{UUID}\"");
     let stored = [
         ("plain", 201),
         ("nested", 201),
@@ -351,10 +440,11 @@ async fn requests_stored_by_an_earlier_release_are_replayed(db: Db) {
         ("twice", 200),
         ("\"twice\"", 202),
         ("limited", 429),
-        (UUID, 201),
         (&quoted_uuid, 203),
     ];
-    for (key, status) in stored {
+    let of_ann = stored.map(|(key, status)| (format!("{key}\nann"), status));
+    let of_nobody = ["anonymous", "empty\n"].map(|key| (key.to_owned(), 201));
+    for (key, status) in of_ann.into_iter().chain(of_nobody) {
         db.execute(&format!(
             "INSERT INTO outbox_inbox (consumer, message, fingerprint, result{token}) \
              VALUES ('refunds', '{key}', '{FINGERPRINT}', '[{status},\"text/plain; charset=utf-8\",[111,108,100]]'{value})"
@@ -368,12 +458,11 @@ async fn requests_stored_by_an_earlier_release_are_replayed(db: Db) {
         ("/refunds", "twice", 200),
         ("/refunds", "\"twice\"", 202),
         ("/refunds", "limited", 429),
-        ("/refunds", UUID, 201),
-        ("/clients/refunds", &format!("\"{UUID}\""), 203),
+        ("/refunds", &format!("\"{UUID}\""), 203),
         // In another spelling than the stored one.
         ("/refunds", "quoted", 201),
         ("/refunds", "\"plain\"", 201),
-        ("/clients/refunds", &UUID.to_lowercase(), 203),
+        ("/refunds", &UUID.to_lowercase(), 203),
     ] {
         let request = format!("POST {path}");
         let replay = send(server, &request, Some(key), "201").await;
@@ -385,5 +474,12 @@ async fn requests_stored_by_an_earlier_release_are_replayed(db: Db) {
         );
         assert_eq!(send(server, &request, Some(key), "200").await.status, 422);
     }
+    for key in ["anonymous", "empty"] {
+        assert_eq!(refund(server, key, "201").await.status, 409, "{key}");
+    }
     assert_eq!(rows(&db).await, (0, 0));
+    // Neither another request nor another client is held back by those rows.
+    assert_eq!(refund(server, "anonymous", "200").await.status, 200);
+    let of_bob = send_as(Some("bob"), server, "POST /refunds", Some("plain"), "201").await;
+    assert_eq!(of_bob.body, "done");
 }

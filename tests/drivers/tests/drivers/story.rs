@@ -119,8 +119,8 @@ macro_rules! story {
         assert_eq!(second, outbox::publish::Replacement::Superseded { id: second.id(), earlier });
         assert!(db.row(earlier).await.is_none());
 
-        // A subscriber's delivered copy holds its key against a period, but not against a period of zero.
-        let delivered = "subscriber = 'mailer', message_id = id, copies = 2, state = 'delivered'";
+        // The only subscriber's delivered copy holds its key against a period, but not against a period of zero.
+        let delivered = "subscriber = 'mailer', message_id = id, copies = 1, state = 'delivered'";
         db.execute(&format!("UPDATE outbox SET {delivered} WHERE {latest}")).await;
         let is_told = !db.has_snapshot_isolation().await;
         $in_tx!(&db, false, |tx| {

@@ -24,6 +24,7 @@ on_every_database! {
         a_period_of_zero_skips_nobody,
         a_period_skips_only_the_subscribers_whose_copy_is_not_dead,
         a_publish_within_the_period_is_a_duplicate,
+        a_delivered_copy_keeps_no_message_from_another_subscriber,
         a_key_from_plain_sql_applies_to_each_subscriber,
         a_replacement_supersedes_the_waiting_copies,
         a_replacement_supersedes_a_copy_that_is_in_flight,
@@ -184,6 +185,18 @@ async fn a_publish_within_the_period_is_a_duplicate(db: Db) {
     kit.drain().await.expect("drains");
     let mut expected = all_got(&["first", "second"]);
     expected[0] = once(&["first"]);
+    assert_eq!(team.starts(), expected);
+}
+
+async fn a_delivered_copy_keeps_no_message_from_another_subscriber(db: Db) {
+    let team = team_with(0, dies);
+    let relay = relay!(db, ALL, team; keep_delivered(true));
+    for name in ["first", "second"] {
+        assert_eq!(publish(&db, name, HOUR).await, Fate::New);
+        drained(&relay).await;
+    }
+    let mut expected = all_got(&["first"]);
+    expected[0] = once(&["first", "second"]);
     assert_eq!(team.starts(), expected);
 }
 

@@ -29,6 +29,10 @@ on_every_database! {
         a_concurrent_receive_waits_for_the_first_transaction,
         messages_that_come_twice_have_one_effect,
         a_repeated_request_returns_the_stored_result,
+        each_client_has_its_own_keys,
+        a_request_that_was_stored_without_a_client_is_neither_run_nor_replayed,
+        versions_are_compared_as_numbers,
+        a_version_is_never_compared_with_a_position,
         an_id_that_is_none_is_refused,
         the_inbox_detects_an_older_message_of_a_key,
         a_relay_purges_old_inbox_entries,
@@ -159,10 +163,16 @@ async fn a_repeated_request_returns_the_stored_result(db: Db) {
     let key = Some("key 1");
     let ask = async |body: &str| {
         let mut tx = db.begin().await;
-        let requested = BILLING.request(key).fingerprint(body).receive(&mut tx);
+        let requested = BILLING
+            .request("ann", key)
+            .fingerprint(body)
+            .receive(&mut tx);
         let requested = requested.await.expect("receives");
         if let Requested::First = requested {
-            BILLING.keep(key, &ANSWER, &mut tx).await.expect("keeps");
+            BILLING
+                .keep("ann", key, &ANSWER, &mut tx)
+                .await
+                .expect("keeps");
         }
         tx.commit().await;
         requested
@@ -175,21 +185,130 @@ async fn a_repeated_request_returns_the_stored_result(db: Db) {
     assert_eq!(answer.as_deref(), Some(ANSWER));
     assert!(matches!(ask("200").await, Requested::Different));
     let mut tx = db.begin().await;
-    let unknown = BILLING.keep("key 2", &ANSWER, &mut tx).await;
+    let unknown = BILLING.keep("ann", "key 2", &ANSWER, &mut tx).await;
     assert!(unknown.expect_err("is refused").is_invalid());
 }
 
 async fn a_request_in_progress_is_reported_as_running(db: Db) {
     migrated(&db).await;
     let mut first = db.begin().await;
-    let requested = BILLING.request("key").receive(&mut first).await;
+    let requested = BILLING.request("ann", "key").receive(&mut first).await;
     assert!(matches!(requested, Ok(Requested::First)));
     let mut second = db.begin().await;
-    let requested = BILLING.request("key").receive(&mut second).await;
+    let requested = BILLING.request("ann", "key").receive(&mut second).await;
     assert!(matches!(requested, Ok(Requested::Running)));
     // That transaction is still usable, and other requests are not blocked.
-    let requested = BILLING.request("another").receive(&mut second).await;
+    let requested = BILLING.request("ann", "another").receive(&mut second).await;
     assert!(matches!(requested, Ok(Requested::First)));
+}
+
+async fn each_client_has_its_own_keys(db: Db) {
+    migrated(&db).await;
+    let mut tx = db.begin().await;
+    // The last two pairs have the same text if they are joined.
+    let requests = [("ann", "1"), ("bob", "1"), ("a", "b\nc"), ("c\na", "b")];
+    for (client, key) in requests {
+        let requested = BILLING.request(client, key).receive(&mut tx).await;
+        assert!(
+            matches!(requested, Ok(Requested::First)),
+            "{client}: {requested:?}"
+        );
+        BILLING
+            .keep(client, key, &client, &mut tx)
+            .await
+            .expect("keeps");
+    }
+    for (client, key) in requests {
+        let Ok(Requested::Again(earlier)) = BILLING.request(client, key).receive(&mut tx).await
+        else {
+            panic!("the request of {client} would run again")
+        };
+        assert_eq!(
+            earlier.result::<String>().expect("a text").as_deref(),
+            Some(client)
+        );
+    }
+    let anonymous = BILLING.request("", "1").receive(&mut tx).await;
+    assert!(anonymous.expect_err("has no client").is_invalid());
+    tx.commit().await;
+    assert_eq!(
+        db.scalar("SELECT COUNT(*) FROM outbox_inbox WHERE message LIKE '%ann%'")
+            .await,
+        0
+    );
+}
+
+async fn a_request_that_was_stored_without_a_client_is_neither_run_nor_replayed(db: Db) {
+    migrated(&db).await;
+    let mut tx = db.begin().await;
+    // This writes the row that version 0.1 wrote for a request without a fingerprint.
+    assert!(
+        BILLING
+            .receive("key", &mut tx)
+            .await
+            .expect("receives")
+            .is_first()
+    );
+    let same = BILLING.request("ann", "key").receive(&mut tx).await;
+    assert!(matches!(same, Ok(Requested::Running)), "{same:?}");
+    let other = BILLING
+        .request("ann", "key")
+        .fingerprint("other")
+        .receive(&mut tx)
+        .await;
+    assert!(matches!(other, Ok(Requested::First)), "{other:?}");
+}
+
+async fn versions_are_compared_as_numbers(db: Db) {
+    use Freshness::{Newer, Older};
+    migrated(&db).await;
+    let versions = [
+        (i64::MIN, Newer),
+        (-10, Newer),
+        (-9, Newer),
+        (9, Newer),
+        (10, Newer),
+        (9, Older),
+        (10, Older),
+        (-1, Older),
+        (i64::MAX, Newer),
+    ];
+    for (version, expected) in versions {
+        let mut tx = db.begin().await;
+        let freshness = BILLING.receive_newer("a", version, &mut tx).await;
+        assert_eq!(freshness.expect("receives"), expected, "{version}");
+        tx.commit().await;
+    }
+}
+
+async fn a_version_is_never_compared_with_a_position(db: Db) {
+    migrated(&db).await;
+    let mut tx = db.begin().await;
+    // The second round shows that the marks have stayed.
+    for expected in [Freshness::Newer, Freshness::Older] {
+        let by_position = BILLING
+            .receive_newer_by_publisher_clock("a", "5", &mut tx)
+            .await;
+        assert_eq!(by_position.expect("receives"), expected);
+        assert_eq!(
+            BILLING
+                .receive_newer("b", 5, &mut tx)
+                .await
+                .expect("receives"),
+            expected
+        );
+        for mixed in [
+            BILLING.receive_newer("a", 6, &mut tx).await,
+            BILLING
+                .receive_newer_by_publisher_clock("b", "6", &mut tx)
+                .await,
+            BILLING
+                .receive_newer_by_publisher_clock("b", "~~", &mut tx)
+                .await,
+        ] {
+            assert!(mixed.expect_err("has the other kind").is_config());
+        }
+    }
 }
 
 async fn an_id_that_is_none_is_refused(db: Db) {
@@ -268,7 +387,9 @@ async fn the_inbox_detects_an_older_message_of_a_key(db: Db) {
     for _ in 0..60 {
         let (number, position) = &positions[rng.index(positions.len())];
         let mut tx = db.begin().await;
-        let freshness = BILLING.receive_newer("a", position, &mut tx).await;
+        let freshness = BILLING
+            .receive_newer_by_publisher_clock("a", position, &mut tx)
+            .await;
         tx.commit().await;
         let expected = if *number > newest {
             Freshness::Newer

@@ -2,7 +2,7 @@
 
 use outbox::{
     HandlerError,
-    inbox::{Freshness, Inbox, Received, Requested},
+    inbox::{Freshness, Inbox, Received},
 };
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -76,17 +76,15 @@ async fn the_spellings_of_a_uuid_are_one_message(db: Db) {
             .expect("receives")
             .is_first()
     );
-    BILLING.keep(&first, &7, &mut tx).await.expect("keeps");
+    BILLING
+        .keep_result(&first, &7, &mut tx)
+        .await
+        .expect("keeps");
     for other in others {
         let Ok(Received::Again(earlier)) = BILLING.receive(&other, &mut tx).await else {
             panic!("{other} is a new message")
         };
         assert_eq!(earlier.result().expect("a number"), Some(7));
-        let requested = BILLING.request(&other).receive(&mut tx).await;
-        assert!(
-            matches!(requested, Ok(Requested::Again(_))),
-            "{other}: {requested:?}"
-        );
     }
     tx.commit().await;
     assert_eq!(db.scalar("SELECT COUNT(*) FROM outbox_inbox").await, 1);
@@ -107,7 +105,10 @@ async fn a_row_stored_in_any_spelling_matches(db: Db) {
                 spellings[stored]
             );
         }
-        BILLING.keep(id, &7, &mut tx).await.expect("finds the row");
+        BILLING
+            .keep_result(id, &7, &mut tx)
+            .await
+            .expect("finds the row");
         tx.commit().await;
     }
     let mixed_case = "8E03978e-40d5-43E8-bc93-6894A57f9324";
@@ -135,7 +136,9 @@ async fn a_key_stored_in_several_spellings_keeps_its_latest_position(db: Db) {
         (&simple, "6", Freshness::Newer),
         (&upper, "6", Freshness::Older),
     ] {
-        let freshness = BILLING.receive_newer(key, position, &mut tx).await;
+        let freshness = BILLING
+            .receive_newer_by_publisher_clock(key, position, &mut tx)
+            .await;
         assert_eq!(
             freshness.expect("receives"),
             expected,

@@ -59,7 +59,7 @@ async fn nothing_is_written_after_sqlite_has_rolled_the_transaction_back(db: Db)
         outbox.cancel(later, &mut tx).await.err(),
         outbox.reschedule(later, millis(0), &mut tx).await.err(),
         inbox.receive("one", &mut tx).await.err(),
-        inbox.receive_newer("key", "1", &mut tx).await.err(),
+        inbox.receive_newer("key", 1, &mut tx).await.err(),
     ] {
         let error = refused.expect("it would commit by itself");
         assert!(error.is_not_in_transaction(), "{error}");

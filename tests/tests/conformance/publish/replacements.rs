@@ -35,6 +35,7 @@ on_every_database! {
     servers: [
         no_relay_takes_a_message_while_it_is_replaced,
         a_replacement_waits_for_a_claim,
+        a_cancel_that_waits_for_a_handler_finds_its_successor,
     ],
     sqlite: [an_invalid_replacement_is_rejected],
 }
@@ -358,5 +359,38 @@ async fn an_invalid_replacement_is_rejected(db: Db) {
         );
     }
     tx.commit().await;
+    assert_eq!(db.count("1 = 1").await, 0);
+}
+
+async fn a_cancel_that_waits_for_a_handler_finds_its_successor(db: Db) {
+    let (gate, recorder) = Recorder::gated();
+    let relay = relay!(db, TASKS, recorder).spawn();
+    replace(&db, Task::named("first").publication()).await;
+    let (call, mut handler) = (recorder.started(1).await.remove(0), db.begin().await);
+    call.delivery
+        .settle_in(&mut handler)
+        .await
+        .expect("settles");
+    let (outbox, next) = (db.outbox(), Task::named("next"));
+    let in_an_hour = next.publication().to(&outbox).delay(secs(3_600));
+    in_an_hour
+        .replace(KEY, &mut handler)
+        .await
+        .expect("replaces");
+    let cancel = async {
+        let mut tx = db.begin().await;
+        let cancelled = outbox
+            .cancel(MessageRef::dedup_key::<Task>(KEY), &mut tx)
+            .await;
+        tx.commit().await;
+        cancelled.expect("cancels")
+    };
+    let commit = async {
+        eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
+        handler.commit().await;
+    };
+    assert_eq!(tokio::join!(cancel, commit).0, Cancellation::Cancelled);
+    gate.open();
+    relay.shutdown().await.expect("stops");
     assert_eq!(db.count("1 = 1").await, 0);
 }

@@ -210,7 +210,7 @@ SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payl
     o.available_at = IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at),
     o.expires_from = IF(asked.m_after IS NULL, NULL,
         IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at)),
-    o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = 1
+    o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = 1000
 WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL;
 
 -- name: free_dedup_key
@@ -298,9 +298,9 @@ FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
 ON DUPLICATE KEY UPDATE `outbox_inbox`.consumer = `outbox_inbox`.consumer;
 
 -- name: received
--- Binds the same as `receive`. Returns `[1 if the token matches, fingerprint, result]` from the current row, regardless of the
--- transaction's snapshot.
-SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
+-- Binds the same as `receive`. Returns `[1 if the token matches, fingerprint, result, position]` from the current row, regardless of
+-- the transaction's snapshot.
+SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result, i.position) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_token CHAR(32) PATH '$[3]')) AS asked
 STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
@@ -321,15 +321,19 @@ SET i.result = asked.m_result;
 -- name: advance
 -- Binds `[consumer, message, position, token]`. The token is written only if this position is beyond the stored one. The session's SQL
 -- mode decides whether an assignment sees the result of an earlier one, so the position is assigned last.
+-- A version, which begins with ~v, never replaces a position, nor the reverse.
 INSERT INTO `outbox_inbox` (consumer, message, position, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_position, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_position VARCHAR(255) PATH '$[2]',
     m_token CHAR(32) PATH '$[3]')) AS asked
 ON DUPLICATE KEY UPDATE
-    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position), VALUES(token), `outbox_inbox`.token),
-    `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
-    `outbox_inbox`.position = GREATEST(`outbox_inbox`.position, VALUES(position));
+    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position)
+        AND (LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'), VALUES(token), `outbox_inbox`.token),
+    `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position)
+        AND (LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
+    `outbox_inbox`.position = IF((LEFT(`outbox_inbox`.position, 2) = '~v') = (LEFT(VALUES(position), 2) = '~v'),
+        GREATEST(`outbox_inbox`.position, VALUES(position)), `outbox_inbox`.position);
 
 -- name: is_free
 -- Always true. A check that does not wait would take a gap lock, and block other consumers' inserts.

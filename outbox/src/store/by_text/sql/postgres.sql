@@ -19,7 +19,7 @@ FROM (
     FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS message (row, n)) AS message
 WHERE (SELECT copy.id FROM "public"."outbox" AS copy WHERE copy.message_id = (row->>0)::uuid LIMIT 1) IS NULL
     AND (row->>16 IS NULL OR (
-        SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+        SELECT count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
         FROM "public"."outbox" AS held
         WHERE held.topic = (row->>1) COLLATE "C" AND held.dedup_key = (row->>8) COLLATE "C" AND held.subscriber > '') IS NOT TRUE)
 ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
@@ -139,7 +139,7 @@ UPDATE "public"."outbox" AS o
 SET version = (row->>1)::int, key = row->>2, payload = (row->>3)::json, headers = (row->>4)::json, sealed = row->>5 = '1',
     share = (row->>6)::smallint, available_at = coalesce(due, o.available_at),
     expires_from = CASE WHEN row->>7 IS NOT NULL THEN coalesce(due, o.available_at) END,
-    expires_after_ms = (row->>7)::bigint, on_expiry = row->>8, late_replacements = 1
+    expires_after_ms = (row->>7)::bigint, on_expiry = row->>8, late_replacements = 1000
 FROM (SELECT row, CASE WHEN row->>9 IS NOT NULL
         THEN GREATEST(clock_timestamp(), timestamptz 'epoch' + (row->>9)::bigint * interval '1 microsecond') END AS due
     FROM (SELECT $1::text::jsonb AS row) AS message) AS asked
@@ -209,8 +209,8 @@ SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
--- Binds the same as `receive`. Returns `[0, fingerprint, result]`. Only MySQL uses the first element.
-SELECT json_build_array(0, i.fingerprint, i.result)::text AS answer FROM "public"."outbox_inbox" AS i
+-- Binds the same as `receive`. Returns `[0, fingerprint, result, position]`. Only MySQL uses the first element.
+SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer FROM "public"."outbox_inbox" AS i
 WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::json->>1) COLLATE "C";
 
 -- name: keep_result
@@ -221,10 +221,11 @@ RETURNING 'kept' AS answer;
 
 -- name: advance
 -- Binds `[consumer, message, position, token]`. Returns a row if this position is beyond the stored one.
+-- A version, which begins with ~v, never replaces a position, nor the reverse.
 INSERT INTO "public"."outbox_inbox" AS i (consumer, message, position)
 SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = clock_timestamp()
-WHERE i.position < excluded.position
+WHERE i.position < excluded.position AND (left(i.position, 2) = '~v') = (left(excluded.position, 2) = '~v')
 RETURNING 'newer' AS answer;
 
 -- name: is_free

@@ -11,7 +11,7 @@ FROM (SELECT key AS n, value, ifnull(CAST(round((julianday('now') - 2440587.5) *
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) AS due
     FROM json_each(?1))
 WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = value->>0)
-    AND (value->>16 IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+    AND (value->>16 IS NULL OR (SELECT sum(held.state <> 'dead') >= max(held.copies)
         FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
         WHERE held.topic = value->>1 AND held.dedup_key = value->>8 AND held.subscriber > '') IS NOT 1)
 ORDER BY n
@@ -92,7 +92,7 @@ SET version = ?1->>1, key = ?1->>2, payload = ?1->>3, headers = ?1->>4, sealed =
     available_at = ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at),
     expires_from = iif(?1->>7 IS NULL, NULL,
         ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at)),
-    expires_after_ms = ?1->>7, on_expiry = ?1->>8, late_replacements = 1
+    expires_after_ms = ?1->>7, on_expiry = ?1->>8, late_replacements = 1000
 WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0 AND redrives = 0 AND settled_at IS NULL
 RETURNING id AS answer;
 
@@ -153,8 +153,8 @@ INSERT INTO "main"."outbox_inbox" (consumer, message, fingerprint) VALUES (?1->>
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
--- Binds the same as `receive`. Returns `[0, fingerprint, result]`. Only MySQL uses the first element.
-SELECT json_array(0, fingerprint, result) AS answer FROM "main"."outbox_inbox"
+-- Binds the same as `receive`. Returns `[0, fingerprint, result, position]`. Only MySQL uses the first element.
+SELECT json_array(0, fingerprint, result, position) AS answer FROM "main"."outbox_inbox"
 WHERE consumer = ?1->>0 AND message = ?1->>1;
 
 -- name: keep_result
@@ -164,9 +164,10 @@ RETURNING 'kept' AS answer;
 
 -- name: advance
 -- Binds `[consumer, message, position, token]`. Returns a row if this position is beyond the stored one.
+-- A version, which begins with ~v, never replaces a position, nor the reverse.
 INSERT INTO "main"."outbox_inbox" (consumer, message, position) VALUES (?1->>0, ?1->>1, ?1->>2)
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = excluded.handled_at
-WHERE position < excluded.position
+WHERE position < excluded.position AND (substr(position, 1, 2) = '~v') = (substr(excluded.position, 1, 2) = '~v')
 RETURNING 'newer' AS answer;
 
 -- name: is_free

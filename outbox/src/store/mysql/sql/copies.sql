@@ -7,7 +7,7 @@ WHERE topic = ?1 ORDER BY topic, subscriber
 -- name: holders
 -- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
 -- the dead letters. Returns the columns of `Holder`, and takes no locks.
-SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, IFNULL(o.late_replacements, 0) > 0
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, IFNULL(o.late_replacements, 0) >= 1000
 FROM {{rows_by_id(?1, asked)}}
 STRAIGHT_JOIN `outbox` AS earlier FORCE INDEX (dedup) ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
 WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');

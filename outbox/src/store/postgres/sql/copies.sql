@@ -7,7 +7,7 @@ FOR SHARE;
 -- name: holders
 -- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
 -- the dead letters. Returns the columns of `Holder`, and takes no locks. OFFSET makes the planner look up one key at a time.
-SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, coalesce(o.late_replacements, 0) > 0
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, coalesce(o.late_replacements, 0) >= 1000
 FROM unnest($1::uuid[]) AS asked (id),
     LATERAL (SELECT id, topic, dedup_key, late_replacements FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o,
     LATERAL (SELECT id, subscriber, state FROM "public"."outbox"

@@ -70,7 +70,7 @@ o.state || '' = 'pending'
 -- name: is_not_held
 -- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
 (<<3>> IS NULL OR (
-    SELECT bool_or(held.state = 'delivered') OR count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
+    SELECT count(*) FILTER (WHERE held.state <> 'dead') >= max(held.copies)
     FROM "public"."outbox" AS held
     WHERE held.topic = <<1>> COLLATE "C" AND held.dedup_key = <<2>> COLLATE "C" AND held.subscriber > '') IS NOT TRUE);
 

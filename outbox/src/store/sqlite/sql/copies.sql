@@ -5,7 +5,7 @@ WHERE topic = ?1 ORDER BY topic, subscriber;
 -- name: holders
 -- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
 -- the dead letters. Returns the columns of `Holder`, and takes no locks.
-SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, ifnull(o.late_replacements, 0) > 0
+SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, ifnull(o.late_replacements, 0) >= 1000
 FROM json_each(?1) AS asked
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
 CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key

@@ -70,7 +70,7 @@ o.state = 'pending'
 
 -- name: is_not_held
 -- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
-(<<3>> IS NULL OR (SELECT max(held.state = 'delivered') OR sum(held.state <> 'dead') >= max(held.copies)
+(<<3>> IS NULL OR (SELECT sum(held.state <> 'dead') >= max(held.copies)
     FROM "main"."outbox" AS held INDEXED BY "outbox_dedup_keys"
     WHERE held.topic = <<1>> AND held.dedup_key = <<2>> AND held.subscriber > '') IS NOT 1);
 
