@@ -25,8 +25,9 @@ SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
-SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer FROM "public"."outbox_inbox" AS i
-WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::json->>1) COLLATE "C";
+SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer
+FROM (SELECT $1::text::json AS row) AS asked, "public"."outbox_inbox" AS i
+WHERE i.consumer = (row->>0) COLLATE "C" AND i.message = (row->>1) COLLATE "C";
 
 -- name: advance
 INSERT INTO "public"."outbox_inbox" AS i (consumer, message, position)

@@ -125,7 +125,7 @@ pub trait Publish {
     }
 
     /// Like [`publish`](Self::publish), for a blocking driver such as diesel or rusqlite. It needs no async runtime. For other
-    /// operations, use [`blocking`].
+    /// operations, use [`blocking()`].
     ///
     /// ```
     /// use outbox::Publish as _;

@@ -210,8 +210,9 @@ ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
 -- Binds the same as `receive`. Returns `[0, fingerprint, result, position]`. Only MySQL uses the first element.
-SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer FROM "public"."outbox_inbox" AS i
-WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::json->>1) COLLATE "C";
+SELECT json_build_array(0, i.fingerprint, i.result, i.position)::text AS answer
+FROM (SELECT $1::text::json AS row) AS asked, "public"."outbox_inbox" AS i
+WHERE i.consumer = (row->>0) COLLATE "C" AND i.message = (row->>1) COLLATE "C";
 
 -- name: keep_result
 -- Binds `[consumer, message, result]`.
