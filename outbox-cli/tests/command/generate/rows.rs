@@ -15,7 +15,7 @@ use sqlx::{AssertSqlSafe, sqlite::SqliteJournalMode};
 
 use super::{
     messages::{Bounced, Changed, Posted, Queued, Tracked},
-    project::{LANGUAGES, Language, Project, read, succeeds},
+    project::{LANGUAGES, Language, Project, read, release, succeeds},
 };
 use crate::outbox;
 
@@ -87,6 +87,11 @@ async fn publish<M: Message>(db: &Db, payload: Value, options: Value) -> Value {
                 value["key"].as_str().expect("a key"),
                 millis(value["periodMs"].as_u64().expect("a period")),
             ),
+            "dedupKey" => publication.dedup_key(
+                text,
+                millis(options["dedupWindowMs"].as_u64().expect("a window")),
+            ),
+            "dedupWindowMs" => publication,
             "delayMs" => publication.delay(span),
             "at" => publication.at(UNIX_EPOCH + span),
             "expiresInMs" => publication.expires_in(span),
@@ -149,11 +154,17 @@ async fn generated_code_writes_the_same_rows_as_rust(db: Db) {
     let db = for_node(db).await;
     outbox(&db, &["migrate", "--table", TABLE]).await.ok();
     let mut requests = Vec::new();
-    for options in [
-        json!({}),
-        json!({ "key": "other", "dedup": { "key": "é🦀", "periodMs": 5_000 }, "expiresInMs": 1_500 }),
-        json!({ "dedup": { "key": "until delivered", "periodMs": 0 } }),
-    ] {
+    let keyed = match release() {
+        // The publishers of 0.1.5 take the period as a window, and have no period of zero.
+        Some(_) => vec![
+            json!({ "key": "other", "dedupKey": "é🦀", "dedupWindowMs": 5_000, "expiresInMs": 1_500 }),
+        ],
+        None => vec![
+            json!({ "key": "other", "dedup": { "key": "é🦀", "periodMs": 5_000 }, "expiresInMs": 1_500 }),
+            json!({ "dedup": { "key": "until delivered", "periodMs": 0 } }),
+        ],
+    };
+    for options in [json!({})].into_iter().chain(keyed) {
         requests.push(
             publish::<Posted>(
                 &db,
