@@ -80,7 +80,6 @@ macro_rules! outcome {
         pub enum $name {
             $(#[$done_doc])*
             $done,
-            $($(#[$partly_doc])* $partly,)?
             /// Too late: a relay has claimed the message, and its handler may be running. With subscribers, this also means that only
             /// some of the copies are still pending. No copy was changed.
             Running,
@@ -90,6 +89,7 @@ macro_rules! outcome {
             Dead,
             /// The message does not exist: it was delivered and deleted, or was never published.
             Gone,
+            $($(#[$partly_doc])* $partly,)?
         }
 
         impl From<Amended> for $name {
