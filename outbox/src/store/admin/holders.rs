@@ -1,7 +1,7 @@
 //! Passes dedup keys on from subscribers' earlier copies to the messages of a fan-out.
 //!
 //! The index allows one copy with a key for each subscriber. A message whose key has a period skips a subscriber that has such a copy,
-//! unless the copy is dead. A message whose key has none skips nobody, and one from `replace` also supersedes the earlier copies.
+//! unless the copy is dead. A message whose key has none skips no subscriber, and one from `replace` also supersedes the earlier copies.
 //!
 //! A handler that settles its copy in its own transaction keeps the row locked. Waiting for it would stop the fan-out of every topic, so
 //! that one message is left for a later fan-out. In an ordered topic it cannot be overtaken, so it goes on without its key instead.
