@@ -4,6 +4,7 @@
 //! which every reference is `#` or `#/$defs/NAME`, no reference leads back to itself for the same value, and every keyword is known and
 //! has a value of the right kind. References resolve only among the [`Files`] that the caller has added.
 
+mod alternatives;
 mod conditions;
 mod cycles;
 mod drafts;
@@ -21,6 +22,7 @@ use outbox_text::needs_escape;
 use serde_json::Value;
 
 pub use self::{
+    alternatives::{Alternative, Node, Part, alternatives},
     conditions::{OPEN, open_member},
     files::Files,
     formats::format_patterns,

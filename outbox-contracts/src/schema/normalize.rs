@@ -8,61 +8,29 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::paths::below;
+use crate::document::{self, Alternative, Node};
 
 /// One alternative. It has no `$ref`, `allOf`, `anyOf` or `oneOf`, and at most one type.
 pub(super) type Normalized = Map<String, Value>;
 
 /// The maximum depth of references. A deeper chain is assumed to be cyclic.
-const DEEPEST: u32 = 32;
+const DEEPEST: usize = 32;
 
 /// Returns the alternatives that a schema accepts. An empty list means that the schema accepts nothing.
 pub(super) fn normalize(schema: &Value, root: &Value) -> Vec<Normalized> {
-    alternatives(schema, root, 0)
+    let is_finite = |_, depth, _| depth < DEEPEST;
+    let all = document::alternatives(&[Node { schema, root }], is_finite, |_| false);
+    all.iter().filter_map(merged).flat_map(by_type).collect()
 }
 
-fn alternatives(schema: &Value, root: &Value, depth: u32) -> Vec<Normalized> {
-    let map = match schema {
-        Value::Object(map) if depth < DEEPEST => map,
-        Value::Bool(false) => return Vec::new(),
-        _ => return vec![Normalized::new()],
-    };
-    let each = |schema: &Value| alternatives(schema, root, depth + 1);
-    let list = |keyword: &str| map.get(keyword).and_then(Value::as_array);
-
-    let own = map.iter().filter(|(keyword, _)| {
+/// Returns `None` if the parts exclude each other.
+fn merged(one: &Alternative<'_>) -> Option<Normalized> {
+    let parts = one.parts.iter().filter_map(|part| part.node.schema.as_object());
+    let own = parts.flatten().filter(|(keyword, _)| {
         !["$defs", "$ref", "allOf", "anyOf", "oneOf"].contains(&keyword.as_str())
     });
-    let mut all = vec![
-        own.map(|(keyword, value)| (keyword.clone(), value.clone()))
-            .collect(),
-    ];
-    if let Some(target) = map.get("$ref").and_then(Value::as_str) {
-        let target = crate::document::resolve(target, root);
-        all = both(&all, &target.map_or_else(|| vec![Normalized::new()], each));
-    }
-    for part in list("allOf").into_iter().flatten() {
-        all = both(&all, &each(part));
-    }
-    for keyword in ["anyOf", "oneOf"] {
-        if let Some(parts) = list(keyword) {
-            let parts: Vec<_> = parts.iter().flat_map(each).collect();
-            all = both(&all, &parts);
-        }
-    }
-    all.into_iter().flat_map(by_type).collect()
-}
-
-/// Each alternative of `some` combined with each of `others`.
-fn both(some: &[Normalized], others: &[Normalized]) -> Vec<Normalized> {
-    some.iter()
-        .flat_map(|one| others.iter().filter_map(|other| and(one, other)))
-        .collect()
-}
-
-/// The alternative that satisfies both; `None` if they exclude each other.
-fn and(one: &Normalized, other: &Normalized) -> Option<Normalized> {
-    let mut all = one.clone();
-    for (keyword, theirs) in other {
+    let mut all = Normalized::new();
+    for (keyword, theirs) in own {
         let Some(ours) = all.get_mut(keyword) else {
             all.insert(keyword.clone(), theirs.clone());
             continue;
@@ -132,7 +100,7 @@ fn by_type(schema: Normalized) -> Vec<Normalized> {
         one.insert("type".to_owned(), word.into());
         // A keyword for numbers, for example, does not apply to null.
         one.retain(|keyword, _| {
-            crate::document::types_of_rule(keyword).is_none_or(|words| words.contains(&word))
+            document::types_of_rule(keyword).is_none_or(|words| words.contains(&word))
         });
         if let Some(Value::Array(values)) = one.get_mut("enum") {
             values.retain(|value| is_of(value, word));

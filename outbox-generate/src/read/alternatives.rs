@@ -1,7 +1,6 @@
-//! Multiplies out `allOf`, `anyOf`, `oneOf` and `$ref`. The schemas of an alternative are not merged, because keywords such as
-//! `additionalProperties` depend on their neighbours.
+//! The alternatives of a schema, without the rules that a Rust type does not enforce.
 
-use outbox_contracts::document::{OPEN, UNCHECKED, is_rule, open_member, resolve, types_of_rule};
+use outbox_contracts::document::{self, Node, OPEN, UNCHECKED, is_rule, open_member, types_of_rule};
 use serde_json::{Value, json};
 
 use super::compile::Compiler;
@@ -17,17 +16,23 @@ pub(super) enum Alternative<'r> {
 }
 
 /// Schemas that all apply to one value.
-#[derive(Clone, Default)]
 pub(super) struct Parts<'r>(pub(super) Vec<Part<'r>>);
 
 #[derive(Clone, Copy)]
 pub(super) struct Part<'r> {
     schema: &'r Value,
-    /// How many other parts enclose this one. They come before it.
-    level: usize,
+    /// The number of following parts that this part includes.
+    nested: usize,
 }
 
 impl<'r> Part<'r> {
+    fn of(part: &document::Part<'r>) -> Self {
+        Self {
+            schema: part.node.schema,
+            nested: part.nested,
+        }
+    }
+
     /// The value of a rule, unless the Rust type does not enforce the rule.
     pub(super) fn get(self, keyword: &str) -> Option<&'r Value> {
         self.schema
@@ -102,10 +107,7 @@ impl<'r> Parts<'r> {
 
     /// A part, followed by the parts within it.
     pub(super) fn within(&self, at: usize) -> &[Part<'r>] {
-        let inner = self.0[at + 1..]
-            .iter()
-            .take_while(|part| part.level > self.0[at].level);
-        &self.0[at..=at + inner.count()]
+        &self.0[at..=at + self.0[at].nested]
     }
 
     /// The types that all parts allow, if any part has `type`.
@@ -130,59 +132,25 @@ impl<'r> Compiler<'r> {
         schemas: &[&'r Value],
         path: &str,
     ) -> (Vec<Alternative<'r>>, bool) {
-        let mut has_one_of = false;
-        let only = std::slice::from_ref::<Value>;
-        // Each unfinished alternative has its parts so far, and the lists from each of which it must still take one schema.
-        let choices = Vec::from_iter(schemas.iter().rev().map(|schema| (only(schema), 0)));
-        let mut unfinished = vec![(Parts::default(), choices, false)];
-        let mut found = Vec::new();
-        while let Some((mut parts, mut choices, mut has_rules)) = unfinished.pop() {
-            let part = match choices.pop() {
-                None => {
-                    self.list_unchecked(&parts, path);
-                    found.push(Alternative::All(parts));
-                    continue;
-                }
-                Some(([], _)) => continue,
-                Some(([schema, others @ ..], level)) => {
-                    if !others.is_empty() && self.spend(parts.0.len() + choices.len(), path) {
-                        unfinished.push((
-                            parts.clone(),
-                            [&choices[..], &[(others, level)]].concat(),
-                            has_rules,
-                        ));
-                    }
-                    Part { schema, level }
-                }
-            };
-            if !self.spend(1 + part.list("allOf").len(), path) || *part.schema == false {
-                continue;
+        let root = self.root;
+        let nodes = Vec::from_iter(schemas.iter().map(|schema| Node { schema, root }));
+        let all = document::alternatives(
+            &nodes,
+            |_, _, steps| self.spend(steps, path),
+            |parts| !parts.iter().any(|part| Part::of(part).has_own_rules()),
+        );
+        let mut parts = all.iter().flat_map(|one| &one.parts);
+        let has_one_of = parts.any(|part| part.chosen.is_some());
+        let found = all.iter().map(|one| {
+            let parts = Parts(one.parts.iter().map(Part::of).collect());
+            self.list_unchecked(&parts, path);
+            let reference = parts.0.last().and_then(|last| last.schema["$ref"].as_str());
+            match reference.zip(one.unfollowed) {
+                Some((reference, target)) => Alternative::Reference(reference, target.schema),
+                None => Alternative::All(parts),
             }
-            has_rules |= part.has_own_rules();
-            has_one_of |= part.get("oneOf").is_some();
-            parts.0.push(part);
-            let lists = ["oneOf", "anyOf"]
-                .into_iter()
-                .filter_map(|keyword| part.get(keyword)?.as_array());
-            let inner = part
-                .list("allOf")
-                .iter()
-                .map(only)
-                .chain(lists.map(Vec::as_slice));
-            choices.extend(inner.map(|list| (list, part.level + 1)));
-            if let Some(reference) = part.get("$ref").and_then(Value::as_str)
-                && let Some(target) = resolve(reference, self.root)
-            {
-                if !has_rules && choices.is_empty() && *target != false {
-                    self.list_unchecked(&parts, path);
-                    found.push(Alternative::Reference(reference, target));
-                    continue;
-                }
-                choices.push((only(target), part.level + 1));
-            }
-            unfinished.push((parts, choices, has_rules));
-        }
-        (found, has_one_of)
+        });
+        (found.collect(), has_one_of)
     }
 
     /// The schema that makes a member keep the fields that only a condition of its parent declares.

@@ -1,6 +1,4 @@
-//! Splits a schema into branches: alternatives of one type, without references or choices.
-//!
-//! A branch lists the schemas that apply to it instead of merging them, so no rule overwrites another or loses its scope.
+//! Splits the alternatives of a schema into branches, each of one type.
 
 use std::{
     cell::OnceCell,
@@ -12,42 +10,10 @@ use std::{
 use serde_json::Value;
 
 use super::{Comparison, MOST_STEPS};
-use crate::document;
-
-/// A schema, and the document in which its references are resolved. A slice of nodes stands for all of them together.
-#[derive(Clone, Copy)]
-pub(super) struct Node<'s> {
-    pub(super) schema: &'s Value,
-    pub(super) root: &'s Value,
-}
-
-impl<'s> Node<'s> {
-    pub(super) fn root(root: &'s Value) -> Self {
-        Self { schema: root, root }
-    }
-
-    pub(super) fn get(self, name: &str) -> Option<Self> {
-        Some(Self {
-            schema: self.schema.get(name)?,
-            ..self
-        })
-    }
-
-    pub(super) fn list(self, keyword: &str) -> impl Iterator<Item = Self> + use<'s> {
-        let list = self.schema[keyword].as_array().into_iter().flatten();
-        list.map(move |schema| Self { schema, ..self })
-    }
-
-    pub(super) fn named(self, keyword: &str) -> impl Iterator<Item = (&'s str, Self)> + use<'s> {
-        let named = self.schema[keyword].as_object().into_iter().flatten();
-        named.map(move |(name, schema)| (name.as_str(), Self { schema, ..self }))
-    }
-
-    pub(super) fn target(self) -> Option<Self> {
-        let schema = document::resolve(self.schema["$ref"].as_str()?, self.root)?;
-        Some(Self { schema, ..self })
-    }
-}
+use crate::{
+    document::{self, Node, Part},
+    schema::paths::DEEPEST,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -97,15 +63,6 @@ impl Kind {
             _ => true,
         }
     }
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Part<'s> {
-    pub(super) node: Node<'s>,
-    /// The number of following parts that this part includes. Its `unevaluatedProperties` and `unevaluatedItems` see those.
-    pub(super) nested: usize,
-    /// The index of the alternative that the branch takes in this part's `oneOf`.
-    pub(super) chosen: Option<usize>,
 }
 
 /// Recognizes a branch, whichever field refers to it.
@@ -254,16 +211,19 @@ pub(super) fn key(value: &Value) -> String {
     }
 }
 
-type Alternatives<'s> = Vec<Vec<Part<'s>>>;
-
 impl<'s> Comparison<'s> {
     pub(super) fn branches(&self, nodes: &[Node<'s>]) -> Rc<[Branch<'s>]> {
         let key = Vec::from_iter(nodes.iter().map(|node| ptr::from_ref(node.schema)));
         if let Some(branches) = self.branches.borrow().get(&key) {
             return Rc::clone(branches);
         }
+        let admits = |node: Node<'_>, depth, steps| {
+            let is_broken = depth > DEEPEST || node.get("$ref").is_some() && node.target().is_none();
+            self.spend(if is_broken { MOST_STEPS } else { 5 * steps })
+        };
         let mut branches = Vec::new();
-        for parts in self.combine(vec![Vec::new()], nodes.iter().copied()) {
+        for one in document::alternatives(nodes, admits, |_| false) {
+            let parts = one.parts;
             let allows = |kind: &Kind| {
                 parts
                     .iter()
@@ -295,61 +255,5 @@ impl<'s> Comparison<'s> {
                 .entry(key)
                 .or_insert(branches.into()),
         )
-    }
-
-    fn combine(
-        &self,
-        start: Alternatives<'s>,
-        nodes: impl Iterator<Item = Node<'s>>,
-    ) -> Alternatives<'s> {
-        nodes.fold(start, |all, node| self.product(&all, &self.expand(node)))
-    }
-
-    fn expand(&self, node: Node<'s>) -> Alternatives<'s> {
-        let expand = || {
-            if node.get("$ref").is_some() && node.target().is_none() {
-                self.spend(MOST_STEPS);
-            }
-            let own = |chosen| {
-                vec![vec![Part {
-                    node,
-                    nested: 0,
-                    chosen,
-                }]]
-            };
-            let mut all = match node.get("oneOf") {
-                _ if *node.schema == false => return Vec::new(),
-                Some(_) => Vec::from_iter(
-                    node.list("oneOf")
-                        .enumerate()
-                        .flat_map(|(at, one)| self.product(&own(Some(at)), &self.expand(one))),
-                ),
-                None => own(None),
-            };
-            all = self.combine(all, node.target().into_iter().chain(node.list("allOf")));
-            if node.get("anyOf").is_some() {
-                all = self.product(
-                    &all,
-                    &node
-                        .list("anyOf")
-                        .flat_map(|one| self.expand(one))
-                        .collect(),
-                );
-            }
-            for parts in &mut all {
-                parts[0].nested = parts.len() - 1;
-            }
-            all
-        };
-        self.descend(1, expand).unwrap_or_default()
-    }
-
-    fn product(&self, some: &Alternatives<'s>, others: &Alternatives<'s>) -> Alternatives<'s> {
-        let pairs = some
-            .iter()
-            .flat_map(|one| others.iter().map(move |other| [&one[..], other].concat()));
-        pairs
-            .take_while(|parts| self.spend(5 * parts.len()))
-            .collect()
     }
 }

@@ -2,9 +2,10 @@
 
 use super::{
     Comparison, Problem,
-    branch::{Branch, Kind, Node},
+    branch::{Branch, Kind},
     validate::{Role, Valid},
 };
+use crate::document::{Node};
 
 /// Each condition, with the keywords that belong to it.
 const CONDITIONS: [&[&str]; 5] = [

@@ -6,9 +6,10 @@ use serde_json::{Map, Value};
 
 use super::{
     Comparison, Example, LARGEST, Missing,
-    branch::{Branch, Kind, Node, key},
+    branch::{Branch, Kind, key},
     validate::Valid,
 };
+use crate::document::{Node};
 
 /// The number of values that are tried in vain before a search ends.
 const ATTEMPTS: usize = 24;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{
     Comparison,
-    branch::{Branch, Node, Part},
+    branch::{Branch},
     validate::{Role, Valid},
 };
 use crate::{
-    document::{OPEN, open_member},
+    document::{Node, Part, OPEN, open_member},
     schema::rules::STRUCT,
 };
 

@@ -33,10 +33,10 @@ use serde_json::Value;
 pub(crate) use self::budget::SharedBudget;
 use self::{
     automaton::Automaton,
-    branch::{Branch, Identity, Node},
+    branch::{Branch, Identity},
 };
 use super::{Code, Schema, rules};
-use crate::document;
+use crate::document::{self, Node};
 
 /// The most work for one comparison. Two recursive types can form far more pairs than either has parts.
 const MOST_STEPS: usize = 5_000_000;

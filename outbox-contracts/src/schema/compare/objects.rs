@@ -7,10 +7,11 @@ use serde_json::Value;
 use super::{
     Comparison, Example, MOST_PAYLOADS, Missing, Problem,
     arrays::sizes,
-    branch::{Branch, Kind, Node},
+    branch::{Branch, Kind},
     examples::first,
     validate::Valid,
 };
+use crate::document::{Node};
 use crate::schema::{normalize::text, paths::below};
 
 /// The most groups of names. Each pattern can double their number.

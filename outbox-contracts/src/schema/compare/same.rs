@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, ptr};
 
 use serde_json::Value;
 
-use super::{Comparison, branch::Node};
+use super::{Comparison, };
+use crate::document::{Node};
 use crate::{
     document::is_rule,
     schema::walk::{NAMED, NESTED},

@@ -6,9 +6,10 @@ use serde_json::Value;
 
 use super::{
     Comparison, MOST_PAYLOADS, Missing, Problem,
-    branch::{Branch, Kind, Node, Part},
+    branch::{Branch, Kind},
     validate::{Role, Valid},
 };
+use crate::document::{Node, Part};
 use crate::schema::normalize::text;
 
 impl<'s> Comparison<'s> {

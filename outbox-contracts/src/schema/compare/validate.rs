@@ -6,9 +6,10 @@ use serde_json::{Map, Value};
 
 use super::{
     Comparison,
-    branch::{Branch, Kind, Node, key},
+    branch::{Branch, Kind, key},
     members::Member,
 };
+use crate::document::{Node};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Valid {
