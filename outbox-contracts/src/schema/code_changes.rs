@@ -12,8 +12,8 @@ use super::{
     inventory::{Origin, Site, Variants, can_coincide},
     normalize::{others, properties, type_of, values},
     paths::{below, is_same_place, is_within, split},
-    probe::places,
     serde_model::{Exchange, Harm, is_key_type},
+    values::places,
 };
 
 impl Schema {

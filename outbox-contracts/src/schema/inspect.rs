@@ -7,8 +7,9 @@ use serde_json::Value;
 use super::{
     Declaration, Schema, Terms, Trace, Tracer,
     inventory::{Inventory, Origin, Site},
-    probe::{buffered, places, results, values::is_long},
+    probe::{buffered, results},
     types,
+    values::{limits::is_long, places},
 };
 
 /// A message type that is being inspected. No method may panic.

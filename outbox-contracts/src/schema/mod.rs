@@ -8,15 +8,11 @@
 //! Three judges decide on a change. `compare/` proves that each side can decode the other's payloads. `serde_model/` follows serde where it
 //! falls back in silence. In the schema test, `probe/replay.rs` also gives the old payloads to the real type.
 //!
-//! Two normal forms lie below them. `normalize.rs` merges the parts of each alternative, which describing and probing need, and
-//! `serde_model/shapes.rs` links those alternatives into a graph. Merging can lose a rule, so `compare/branch.rs` keeps the parts apart.
+//! `document::alternatives` splits a schema for all of them. `normalize.rs` merges the parts of each alternative, which describing and
+//! probing need, and `serde_model/shapes.rs` links the results into a graph. Merging can lose a rule, so `compare/` keeps the parts apart.
 //!
-//! | Values | Purpose |
-//! |---|---|
-//! | `sample.rs` | one valid value: the sample file, and the start of all others apart from counterexamples |
-//! | `probe/values.rs` | values at and beyond one rule's limits, which `probe/places.rs` or the prober puts into a payload |
-//! | `serde_model/payloads.rs` | a payload for each variant and optional field, with the variants that it means |
-//! | `compare/examples.rs` | a counterexample, which satisfies one schema and violates another |
+//! `values/` generates the values for probes, for samples and for `serde_model/payloads.rs`, which also records the variants that a
+//! payload means. Only a counterexample is built separately, in `compare/examples.rs`, because it must satisfy every rule of JSON Schema.
 //!
 //! A schema file without `x-outbox-contract` has the *short form* of the first releases. If either of two schemas has that form, both are
 //! compared in it, so old files keep passing. For the same reason, the library can still write the form without an inventory.
@@ -36,13 +32,13 @@ mod patch;
 pub(crate) mod paths;
 mod probe;
 mod rules;
-mod sample;
 pub(crate) mod serde_model;
 pub mod step;
 mod table;
 mod terms;
 mod trace;
 mod types;
+mod values;
 pub(crate) mod walk;
 
 use std::fmt;
@@ -145,7 +141,7 @@ impl Schema {
     /// Generates a payload that satisfies the schema.
     #[must_use]
     pub fn sample(&self) -> Value {
-        sample::sample(&serde_model::notes::applied(&self.writes))
+        values::sample::sample(&serde_model::notes::applied(&self.writes))
     }
 
     /// The name of the message's type.

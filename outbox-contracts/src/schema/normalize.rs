@@ -25,7 +25,10 @@ pub(super) fn normalize(schema: &Value, root: &Value) -> Vec<Normalized> {
 
 /// Returns `None` if the parts exclude each other.
 fn merged(one: &Alternative<'_>) -> Option<Normalized> {
-    let parts = one.parts.iter().filter_map(|part| part.node.schema.as_object());
+    let parts = one
+        .parts
+        .iter()
+        .filter_map(|part| part.node.schema.as_object());
     let own = parts.flatten().filter(|(keyword, _)| {
         !["$defs", "$ref", "allOf", "anyOf", "oneOf"].contains(&keyword.as_str())
     });

@@ -1,6 +1,8 @@
 //! The alternatives of a schema, without the rules that a Rust type does not enforce.
 
-use outbox_contracts::document::{self, Node, OPEN, UNCHECKED, is_rule, open_member, types_of_rule};
+use outbox_contracts::document::{
+    self, Node, OPEN, UNCHECKED, is_rule, open_member, types_of_rule,
+};
 use serde_json::{Value, json};
 
 use super::compile::Compiler;

@@ -218,7 +218,8 @@ impl<'s> Comparison<'s> {
             return Rc::clone(branches);
         }
         let admits = |node: Node<'_>, depth, steps| {
-            let is_broken = depth > DEEPEST || node.get("$ref").is_some() && node.target().is_none();
+            let is_broken =
+                depth > DEEPEST || node.get("$ref").is_some() && node.target().is_none();
             self.spend(if is_broken { MOST_STEPS } else { 5 * steps })
         };
         let mut branches = Vec::new();

@@ -5,7 +5,7 @@ use super::{
     branch::{Branch, Kind},
     validate::{Role, Valid},
 };
-use crate::document::{Node};
+use crate::document::Node;
 
 /// Each condition, with the keywords that belong to it.
 const CONDITIONS: [&[&str]; 5] = [

@@ -9,7 +9,7 @@ use super::{
     branch::{Branch, Kind, key},
     validate::Valid,
 };
-use crate::document::{Node};
+use crate::document::Node;
 
 /// The number of values that are tried in vain before a search ends.
 const ATTEMPTS: usize = 24;

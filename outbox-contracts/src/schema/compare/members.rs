@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{
     Comparison,
-    branch::{Branch},
+    branch::Branch,
     validate::{Role, Valid},
 };
 use crate::{
-    document::{Node, Part, OPEN, open_member},
+    document::{Node, OPEN, Part, open_member},
     schema::rules::STRUCT,
 };
 

@@ -11,7 +11,7 @@ use super::{
     examples::first,
     validate::Valid,
 };
-use crate::document::{Node};
+use crate::document::Node;
 use crate::schema::{normalize::text, paths::below};
 
 /// The most groups of names. Each pattern can double their number.

@@ -4,10 +4,9 @@ use std::{collections::BTreeSet, ptr};
 
 use serde_json::Value;
 
-use super::{Comparison, };
-use crate::document::{Node};
+use super::Comparison;
 use crate::{
-    document::is_rule,
+    document::{Node, is_rule},
     schema::walk::{NAMED, NESTED},
 };
 

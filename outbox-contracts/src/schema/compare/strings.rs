@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     document::format_patterns,
-    schema::{rules::Unit, sample},
+    schema::{rules::Unit, values::sample},
 };
 
 /// Publishers write a UUID in this form, although readers accept others.

@@ -9,7 +9,7 @@ use super::{
     branch::{Branch, Kind, key},
     members::Member,
 };
-use crate::document::{Node};
+use crate::document::Node;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Valid {

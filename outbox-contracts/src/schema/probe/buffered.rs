@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::places::{self, Place};
 use crate::schema::{
     Schema, Subject,
     inventory::ClosedObject,
     normalize::{is_closed, others, properties, type_of, values},
     paths::below,
     rules::UNENFORCED,
+    values::places::{self, Place},
     walk,
 };
 

@@ -5,11 +5,9 @@
 //! A rejected value that the schema allows reveals custom code. An accepted value that it forbids reveals an unenforced rule.
 
 pub(super) mod buffered;
-pub(super) mod places;
 mod replay;
 pub(super) mod results;
 mod round_trip;
-pub(super) mod values;
 
 use std::{
     cell::RefCell,
@@ -20,13 +18,14 @@ use serde_json::{Value, json};
 
 use super::{
     Code, Custom, Schema, Terms,
-    normalize::{Inner, Normalized, inner_values, normalize, type_of},
-    paths::{encloses, identity, split},
+    normalize::{Normalized, normalize, type_of},
+    paths::{encloses, split},
     rules::{UNENFORCED, UNIT, Unit},
-    sample::{LONGEST, MOST_VALUES, size, smallest},
-    serde_model::{
-        Shapes,
-        notes::{self, key_of},
+    serde_model::{Shapes, notes},
+    values::{
+        limits,
+        places::{self, Place},
+        sample::{LONGEST, MOST_VALUES, size, smallest},
     },
     walk,
 };
@@ -78,7 +77,7 @@ impl Schema {
         let mut custom = probe(&mut self.reads, true, open_tags, code, &|payload| {
             let violated = decode(payload)?;
             // Without code, serde writes each scalar in the one form that `Schema::miswritten` checks.
-            if !code.is_empty() && !values::is_long(payload) {
+            if !code.is_empty() && !limits::is_long(payload) {
                 let path = rewrite(payload).and_then(|payload| written.mismatch(&payload));
                 miswritten.borrow_mut().extend(path);
             }
@@ -116,21 +115,16 @@ fn probe(
         is_read,
         open_tags,
         code,
-        open: Vec::new(),
+        decode,
         visited: 0,
         enforced: BTreeMap::new(),
         skipped: Vec::new(),
         units: BTreeMap::new(),
         custom: BTreeSet::new(),
     };
-    prober.value(
-        &root,
-        &Slot {
-            path: String::new(),
-            decode,
-            violated: &[],
-        },
-    );
+    places::walk(&root, "any key", &mut |slot, schema| {
+        prober.value(slot, schema)
+    });
     let mut part = 0;
     walk::each(schema, &mut |keywords| {
         let unenforced: Vec<_> = RULES
@@ -154,26 +148,6 @@ fn probe(
     prober.custom
 }
 
-/// The place of one value in an otherwise fixed payload.
-struct Slot<'s> {
-    path: String,
-    /// Decodes the payload with the given value in this place.
-    decode: Decode<'s>,
-    /// The rules that the payload violates anyway. Generated text rarely matches a pattern, for example.
-    violated: &'s [String],
-}
-
-impl Slot<'_> {
-    /// Returns the kind of code that rejects a value. Only violations whose message passes `counts` are considered.
-    fn rejection(&self, value: &Value, counts: fn(&str) -> bool) -> Option<Code> {
-        let count = |messages: &[String]| messages.iter().filter(|message| counts(message)).count();
-        match (self.decode)(value) {
-            None => Some(Code::Deserialize),
-            Some(messages) => (count(&messages) > count(self.violated)).then_some(Code::Rule),
-        }
-    }
-}
-
 /// These recognize garde's messages. The tests of units and of patterns fail if its wording changes.
 fn is_length(message: &str) -> bool {
     message.starts_with("length is")
@@ -188,8 +162,7 @@ struct Prober<'s> {
     is_read: bool,
     open_tags: &'s BTreeSet<String>,
     code: &'s [String],
-    /// The schemas that are being probed. This stops the recursion when a type contains itself.
-    open: Vec<Value>,
+    decode: Decode<'s>,
     visited: usize,
     enforced: BTreeMap<(usize, &'static str), bool>,
     /// The paths at which a rule of a part is not enforced.
@@ -199,121 +172,95 @@ struct Prober<'s> {
 }
 
 impl Prober<'_> {
-    fn value(&mut self, schema: &Value, slot: &Slot<'_>) {
-        if self.open.contains(&identity(schema)) {
-            return;
+    /// Probes each alternative of a value, and returns those that the type decodes.
+    fn value(&mut self, slot: &Place, schema: &Value) -> Vec<Place> {
+        let mut places = Vec::new();
+        if slot.value().is_none() {
+            return places;
         }
         self.visited += 1;
         if self.visited > MOST_VALUES {
-            return self.found("", Code::Unprobed);
+            self.found("", Code::Unprobed);
+            return places;
         }
-        self.open.push(identity(schema));
         let alternatives = normalize(schema, self.root);
+        let is_union = alternatives.len() > 1;
         let only_text = alternatives
             .iter()
             .all(|one| matches!(type_of(one), Some("string" | "null")));
-        for one in &alternatives {
-            let decoded =
-                smallest(one, self.root).find_map(|value| Some(((slot.decode)(&value)?, value)));
+        for one in alternatives {
+            let decoded = smallest(&one, self.root)
+                .find_map(|value| Some(((self.decode)(&slot.with(value.clone()))?, value)));
             let Some((violated, value)) = decoded else {
                 self.found(&slot.path, Code::Unprobed);
                 continue;
             };
-            if violated.len() > slot.violated.len() || !slot.violated.is_empty() {
-                self.expect_valid(&value, slot);
+            if !violated.is_empty() || !slot.violated.is_empty() {
+                self.expect_valid(slot, value.clone());
             }
-            let slot = Slot {
-                path: slot.path.clone(),
-                decode: slot.decode,
-                violated: &violated,
+            let place = Place {
+                payload: slot.with(value.clone()),
+                violated,
+                ..slot.of(one)
             };
             // The custom code that the written schema reveals is not used.
             if self.is_read {
-                let has_code = self.code.iter().any(|code| encloses(code, &slot.path));
-                for valid in values::valid(one, &value, self.root, has_code) {
-                    self.expect_valid(&valid, &slot);
+                let has_code = self.code.iter().any(|code| encloses(code, &place.path));
+                for valid in limits::valid(&place.schema, &value, self.root, has_code) {
+                    self.expect_valid(&place, valid);
                 }
             }
-            self.rules(one, &value, &slot);
-            self.unit(one, &slot);
+            self.rules(&place, &value);
+            self.unit(&place);
             self.unknown_variant(
-                one,
-                only_text && (alternatives.len() > 1 || one.contains_key("enum")),
-                &slot,
+                &place,
+                only_text && (is_union || place.schema.contains_key("enum")),
             );
-            self.contents(one, &value, &slot);
+            places.push(place);
         }
-        self.open.pop();
+        places
     }
 
-    /// Probes the fields or the items of `whole`.
-    fn contents(&mut self, schema: &Normalized, whole: &Value, slot: &Slot<'_>) {
-        for (inner, part) in inner_values(schema) {
-            let has_room = match inner {
-                Inner::Field(_) | Inner::Entry { .. } => whole.is_object(),
-                Inner::Index(at) => whole.get(at).is_some(),
-                Inner::Item => {
-                    whole.is_array()
-                        && !schema.contains_key("prefixItems")
-                        && size(schema, "maxItems") != Some(0)
-                }
-            };
-            let decode = |value: &Value| {
-                let (mut whole, value) = (whole.clone(), value.clone());
-                match inner {
-                    Inner::Field(name) => whole[name] = value,
-                    Inner::Entry { has_pattern: true } => whole["1"] = value,
-                    Inner::Entry { .. } => whole[key_of(schema).unwrap_or("any key")] = value,
-                    Inner::Index(at) => whole[at] = value,
-                    Inner::Item if whole.get(0).is_some() => whole[0] = value,
-                    Inner::Item => whole = json!([value]),
-                }
-                (slot.decode)(&whole)
-            };
-            if has_room {
-                let path = inner.path(&slot.path);
-                self.value(
-                    part,
-                    &Slot {
-                        path,
-                        decode: &decode,
-                        violated: slot.violated,
-                    },
-                );
-            }
+    /// Returns the kind of code that rejects a value. Only violations whose message passes `counts` are considered.
+    fn rejection(&self, place: &Place, value: Value, counts: fn(&str) -> bool) -> Option<Code> {
+        let count = |messages: &[String]| messages.iter().filter(|message| counts(message)).count();
+        match (self.decode)(&place.with(value)) {
+            None => Some(Code::Deserialize),
+            Some(messages) => (count(&messages) > count(&place.violated)).then_some(Code::Rule),
         }
     }
 
-    fn expect_valid(&mut self, value: &Value, slot: &Slot<'_>) {
-        if let Some(code) = slot.rejection(value, is_no_pattern) {
-            self.found(&slot.path, code);
+    fn expect_valid(&mut self, place: &Place, value: Value) {
+        if let Some(code) = self.rejection(place, value, is_no_pattern) {
+            self.found(&place.path, code);
         }
     }
 
-    fn rules(&mut self, schema: &Normalized, valid: &Value, slot: &Slot<'_>) {
+    fn rules(&mut self, place: &Place, valid: &Value) {
         // A rule that the payload violates anyway would look as if it were not enforced.
-        let is_clean = !slot.violated.iter().any(|message| is_length(message));
-        for (rule, invalid) in values::invalid(schema, valid, self.root) {
-            let is_rejected = slot.rejection(&invalid, is_no_pattern).is_some();
-            self.record(schema, rule, is_rejected || !is_clean, slot);
+        let is_clean = !place.violated.iter().any(|message| is_length(message));
+        for (rule, invalid) in limits::invalid(&place.schema, valid, self.root) {
+            let is_rejected = self.rejection(place, invalid, is_no_pattern).is_some();
+            self.record(place, rule, is_rejected || !is_clean);
         }
-        if let Some(pattern) = schema.get("pattern").and_then(Value::as_str) {
-            let is_rejected = values::unusual_texts().iter().any(|text| {
-                (slot.decode)(text)
+        if let Some(pattern) = place.schema.get("pattern").and_then(Value::as_str) {
+            let is_rejected = limits::unusual_texts().into_iter().any(|text| {
+                (self.decode)(&place.with(text))
                     .is_none_or(|messages| messages.iter().any(|message| message.contains(pattern)))
             });
-            self.record(schema, "pattern", is_rejected, slot);
+            self.record(place, "pattern", is_rejected);
         }
     }
 
     /// Finds the unit of a text's length. Each ending is longer than 1 in one more unit than the previous ending.
-    fn unit(&mut self, schema: &Normalized, slot: &Slot<'_>) {
+    fn unit(&mut self, place: &Place) {
+        let schema = &place.schema;
         let limit = size(schema, "maxLength").or_else(|| size(schema, "minLength")?.checked_sub(1));
         let Some(limit) = limit.filter(|limit| (1..=LONGEST).contains(limit)) else {
             return;
         };
         let is_rejected = |ending: &str| {
-            slot.rejection(&("a".repeat(limit - 1) + ending).into(), is_length)
+            self.rejection(place, ("a".repeat(limit - 1) + ending).into(), is_length)
                 .is_some()
         };
         let at_limit = is_rejected("a");
@@ -335,41 +282,36 @@ impl Prober<'_> {
     }
 
     /// Detects `#[serde(other)]`. An enum of plain names then reads any text.
-    fn unknown_variant(&mut self, schema: &Normalized, has_plain_names: bool, slot: &Slot<'_>) {
+    fn unknown_variant(&mut self, place: &Place, has_plain_names: bool) {
+        let schema = &place.schema;
         let rule = ["enum", "const"]
             .into_iter()
             .find(|rule| schema.contains_key(*rule));
         let Some(rule) = rule.filter(|_| self.is_read && type_of(schema) == Some("string")) else {
             return;
         };
-        let is_rejected = slot
-            .rejection(&json!("an unknown variant"), is_no_pattern)
+        let is_rejected = self
+            .rejection(place, json!("an unknown variant"), is_no_pattern)
             .is_some();
         if has_plain_names {
-            self.record(schema, rule, is_rejected, slot);
-        } else if !is_rejected && !self.open_tags.contains(&slot.path) {
+            self.record(place, rule, is_rejected);
+        } else if !is_rejected && !self.open_tags.contains(&place.path) {
             // A constant is the tag of the enclosing enum.
-            let (enclosing, _) = split(&slot.path);
+            let (enclosing, _) = split(&place.path);
             let path = if rule == "const" {
                 enclosing
             } else {
-                &slot.path
+                &place.path
             };
             self.found(path, Code::Deserialize);
         }
     }
 
-    fn record(
-        &mut self,
-        schema: &Normalized,
-        rule: &'static str,
-        is_enforced: bool,
-        slot: &Slot<'_>,
-    ) {
-        for part in parts_with(schema, rule) {
+    fn record(&mut self, place: &Place, rule: &'static str, is_enforced: bool) {
+        for part in parts_with(&place.schema, rule) {
             *self.enforced.entry((part, rule)).or_default() |= is_enforced;
             self.skipped
-                .extend((!is_enforced).then(|| (part, rule, slot.path.clone())));
+                .extend((!is_enforced).then(|| (part, rule, place.path.clone())));
         }
     }
 

@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::schema::{
     Change, Incompatibility, Schema, Subject, changes,
     paths::{below, depth, encloses, has_path},
-    sample::FILLERS,
     serde_model::{self, Leaf, Payload, Shapes},
+    values::sample::FILLERS,
 };
 
 /// What the type makes of one payload.

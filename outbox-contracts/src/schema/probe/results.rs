@@ -2,15 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    places::{self, Place},
-    round_trip::is_scalar,
-};
+use super::round_trip::is_scalar;
 use crate::schema::{
     Code, Schema, Subject,
     inventory::{Origin, Samples, Site, can_coincide},
     normalize::{type_of, values},
     paths::encloses,
+    values::places::{self, Place},
 };
 
 /// Values of a JSON type, of which most custom code accepts some and rejects others.

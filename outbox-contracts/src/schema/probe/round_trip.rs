@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::places::{self, Place};
 use crate::schema::{
     Schema, Subject,
     compare::refuses,
     normalize::{normalize, properties, type_of},
     paths::{below, depth, encloses},
     serde_model::Shapes,
+    values::places::{self, Place},
 };
 
 impl Schema {

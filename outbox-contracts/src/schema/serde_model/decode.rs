@@ -12,7 +12,7 @@ use crate::schema::{
     bounds::integers,
     compare::refuses,
     normalize::is_of,
-    sample::{UUID, size},
+    values::sample::{UUID, size},
 };
 
 /// The reason why an alternative does not take a value.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     document,
-    schema::{Schema, paths::escaped, sample::UUID},
+    schema::{Schema, paths::escaped, values::sample::UUID},
 };
 
 pub(crate) const KEYWORD: &str = "x-serde";

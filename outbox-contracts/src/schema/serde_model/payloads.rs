@@ -6,9 +6,11 @@ use serde_json::{Value, json};
 
 use super::shapes::{Alternative, Entries, Field, Shape, Shapes, key_range};
 use crate::schema::{
-    bounds::integers,
     paths::{DEEPEST, below, escaped},
-    sample::{self, UUID, size, smallest},
+    values::{
+        limits,
+        sample::{self, UUID, size, smallest},
+    },
 };
 
 /// The most values in all payloads of a message together. Any further payloads are not built.
@@ -340,43 +342,14 @@ impl<'s> Builder<'s> {
 
 /// The values at the limits of a scalar, which show whether another type takes all of them.
 fn extremes(one: &Alternative) -> Vec<Value> {
-    let rules = &one.rules;
-    let has = |keywords: &[&str]| keywords.iter().any(|keyword| rules.contains_key(*keyword));
-    match one.json_type() {
-        _ if has(&[
-            "const",
-            "multipleOf",
-            "exclusiveMinimum",
-            "exclusiveMaximum",
-        ]) =>
-        {
-            Vec::new()
-        }
-        None if one.takes_anything() => vec![json!("any value"), json!(-0.5), Value::Null],
-        Some("boolean") => vec![json!(false)],
-        Some("integer") => {
-            let limits = <[i128; 2]>::from(integers(rules)).into_iter();
-            let limits = limits.filter_map(serde_json::Number::from_i128);
-            limits.map(Value::Number).collect()
-        }
-        Some("number") => {
-            let most = if rules.get("format").is_some_and(|format| format == "float") {
-                1e38
-            } else {
-                1e300
-            };
-            let limit =
-                |(keyword, or): (&str, f64)| rules.get(keyword).cloned().unwrap_or(json!(or));
-            [("minimum", -most), ("maximum", most)].map(limit).into()
-        }
-        Some("string") if !has(&["format", "pattern"]) => {
-            let lengths = [
-                size(rules, "minLength").unwrap_or(0),
-                size(rules, "maxLength").unwrap_or(LONGEST),
-            ];
-            let lengths = lengths.into_iter().filter(|length| *length <= LONGEST);
-            lengths.map(|length| "a".repeat(length).into()).collect()
-        }
-        _ => Vec::new(),
+    if one.takes_anything() {
+        return vec![json!("any value"), json!(-0.5), Value::Null];
     }
+    let is_float = one
+        .rules
+        .get("format")
+        .is_some_and(|format| format == "float");
+    let mut ends = limits::ends(&one.rules, if is_float { 1e38 } else { 1e300 }, LONGEST);
+    ends.retain(|end| end.as_str().is_none_or(|text| text.len() <= LONGEST));
+    ends
 }

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use super::{
     Change, Fields, Incompatibility, Schema, Subject, Terms,
     paths::{below, canonical, encloses, is_same_place, is_within, split},
-    probe::places,
     same_key,
     serde_model::{Exchange, notes},
+    values::places,
 };
 
 /// What a step does at one path.

@@ -9,7 +9,7 @@ use crate::schema::{
     advice::{Edit, renamed_parts},
     normalize::{Normalized, normalize, others, properties, property, requires, type_of},
     paths::{is_within, split},
-    probe::places,
+    values::places,
 };
 
 /// Returns the attribute of the next version, and the functions that it names.

@@ -8,8 +8,8 @@ use super::{Action, Steps};
 use crate::schema::{
     Code, Fields, Schema,
     paths::{below, escaped, is_within, overlaps, split},
-    sample::FILLERS,
     serde_model::{Shapes, payloads},
+    values::sample::FILLERS,
 };
 
 /// Further problems are likely to have the same cause.

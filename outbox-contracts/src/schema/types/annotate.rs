@@ -10,8 +10,8 @@ use super::{
     name,
 };
 use crate::schema::{
-    sample::{FILLERS, sample},
     serde_model::notes::Note,
+    values::sample::{FILLERS, sample},
 };
 
 impl Declaration {

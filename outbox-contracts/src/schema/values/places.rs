@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
+use super::sample::{MOST_VALUES, size, smallest};
 use crate::schema::{
     inventory::{Variants, can_coincide},
     normalize::{Inner, Normalized, inner_values, normalize, properties, requires, type_of},
     paths::{DEEPEST, below, encloses, escaped, identity, is_same_place},
-    sample::{MOST_VALUES, smallest},
     serde_model::notes::{self, key_of},
 };
 
@@ -17,20 +17,42 @@ pub(in crate::schema) struct Place {
     pub(in crate::schema) variants: Variants,
     pub(in crate::schema) schema: Normalized,
     /// The JSON pointer of the value in `payload`.
-    pub(super) pointer: String,
-    pub(super) payload: Value,
+    pub(in crate::schema) pointer: String,
+    pub(in crate::schema) payload: Value,
     /// Whether the type decodes `payload`.
-    pub(super) is_decoded: bool,
+    pub(in crate::schema) is_decoded: bool,
+    /// The messages of the rules that `payload` violates anyway, if the type is being probed. Generated text rarely matches a pattern.
+    pub(in crate::schema) violated: Vec<String>,
 }
 
 impl Place {
+    /// Returns one alternative of the value in this place.
+    pub(in crate::schema) fn of(&self, schema: Normalized) -> Self {
+        let mut variants = self.variants.clone();
+        for (name, field) in properties(&schema).filter(|(name, _)| requires(&schema, name)) {
+            if let Some(tag) = field["const"].as_str() {
+                variants.insert(below(&self.path, name), tag.to_owned());
+            }
+        }
+        Self {
+            variants,
+            schema,
+            ..self.clone()
+        }
+    }
+
+    /// The value in this place, if the payload has room for it.
+    pub(in crate::schema) fn value(&self) -> Option<&Value> {
+        self.payload.pointer(&self.pointer)
+    }
+
     /// Returns the payload with another value in this place.
-    pub(super) fn with(&self, value: Value) -> Value {
+    pub(in crate::schema) fn with(&self, value: Value) -> Value {
         self.edited(|old| *old = value)
     }
 
     /// Returns the payload in which the object in this place has one more field.
-    pub(super) fn with_field(&self, name: &str, value: Value) -> Value {
+    pub(in crate::schema) fn with_field(&self, name: &str, value: Value) -> Value {
         self.edited(|object| {
             if object.is_object() {
                 object[name] = value;
@@ -41,14 +63,14 @@ impl Place {
     /// Returns the payload in which the list in this place is not empty.
     fn with_an_item(&self) -> Value {
         self.edited(|list| {
-            if list.get(0).is_none() {
+            if list.get(0).is_none() && size(&self.schema, "maxItems") != Some(0) {
                 *list = json!([null]);
             }
         })
     }
 
     /// Returns the place in a payload that has the optional fields of its object too.
-    pub(super) fn with_neighbours(&self, places: &[Self]) -> Self {
+    pub(in crate::schema) fn with_neighbours(&self, places: &[Self]) -> Self {
         let mut whole = self.clone();
         for other in places
             .iter()
@@ -56,7 +78,7 @@ impl Place {
         {
             if let Some((parent, name)) = other.pointer.rsplit_once('/')
                 && self.pointer.starts_with(&format!("{parent}/"))
-                && let Some(value) = other.payload.pointer(&other.pointer)
+                && let Some(value) = other.value()
                 && let Some(Value::Object(fields)) = whole.payload.pointer_mut(parent)
             {
                 fields.entry(name).or_insert_with(|| value.clone());
@@ -66,7 +88,7 @@ impl Place {
     }
 
     /// Returns the payload with only this value, the objects and lists around it, and their tags.
-    pub(super) fn alone(&self) -> Value {
+    pub(in crate::schema) fn alone(&self) -> Value {
         let mut payload = self.payload.clone();
         let mut pointer = self.pointer.as_str();
         while let Some((parent, step)) = pointer.rsplit_once('/') {
@@ -92,13 +114,13 @@ impl Place {
 
 /// Lists all places. A type that contains itself is expanded once.
 pub(in crate::schema) fn all(root: &Value, decodes: &dyn Fn(&Value) -> bool) -> Vec<Place> {
-    Search::run(&notes::applied(root), None, Some(decodes))
+    search(&notes::applied(root), None, Some(decodes))
 }
 
 /// Lists the alternatives at one path, without payloads.
 pub(in crate::schema) fn at(root: &Value, path: &str) -> Vec<Place> {
     let canonical = crate::document::canonical(root);
-    let mut places = Search::run(canonical.as_ref().unwrap_or(root), Some(path), None);
+    let mut places = search(canonical.as_ref().unwrap_or(root), Some(path), None);
     places.retain(|place| is_same_place(&place.path, path));
     places
 }
@@ -115,7 +137,7 @@ pub(in crate::schema) fn payload_with(
             && type_of(&place.schema) != Some("null")
     };
     Some(
-        Search::run(root, Some(path), Some(&|_| true))
+        search(root, Some(path), Some(&|_| true))
             .into_iter()
             .find(fits)?
             .payload,
@@ -124,54 +146,60 @@ pub(in crate::schema) fn payload_with(
 
 type Decodes<'d> = &'d dyn Fn(&Value) -> bool;
 
-struct Search<'s> {
-    root: &'s Value,
-    /// The only path to follow.
-    goal: Option<&'s str>,
-    /// Chooses among the payloads of a place. Without it, no payloads are built.
-    decodes: Option<Decodes<'s>>,
-    open: Vec<Value>,
-    found: Vec<Place>,
-}
-
-impl<'s> Search<'s> {
-    fn run(root: &'s Value, goal: Option<&'s str>, decodes: Option<Decodes<'s>>) -> Vec<Place> {
-        let mut search = Self {
-            root,
-            goal,
-            decodes,
-            open: Vec::new(),
-            found: Vec::new(),
-        };
-        search.value(root, &Place::default());
-        search.found
-    }
-
-    fn value(&mut self, schema: &Value, slot: &Place) {
-        let is_done = self.goal.is_some_and(|path| !encloses(&slot.path, path))
-            || self.decodes.is_some() && self.found.len() > MOST_VALUES;
-        if is_done || self.open.len() > DEEPEST || self.open.contains(&identity(schema)) {
-            return;
+/// Follows only the path `goal`, if there is one. `decodes` chooses among the payloads of a place. Without it, no payloads are built.
+fn search(root: &Value, goal: Option<&str>, decodes: Option<Decodes<'_>>) -> Vec<Place> {
+    let mut found = Vec::new();
+    walk(root, "1", &mut |slot, schema| {
+        let is_done = goal.is_some_and(|path| !encloses(&slot.path, path))
+            || decodes.is_some() && found.len() > MOST_VALUES;
+        if is_done {
+            return Vec::new();
         }
-        self.open.push(identity(schema));
-        for schema in normalize(schema, self.root) {
-            let mut place = slot.clone();
-            for (name, field) in properties(&schema).filter(|(name, _)| requires(&schema, name)) {
-                if let Some(tag) = field["const"].as_str() {
-                    place
-                        .variants
-                        .insert(below(&slot.path, name), tag.to_owned());
-                }
-            }
-            if let Some(decodes) = self.decodes {
-                let payloads = || smallest(&schema, self.root).map(|value| slot.with(value));
+        let places = Vec::from_iter(normalize(schema, root).into_iter().map(|schema| {
+            let mut place = slot.of(schema);
+            if let Some(decodes) = decodes {
+                let payloads = || smallest(&place.schema, root).map(|value| slot.with(value));
                 let decoded = payloads().find(decodes);
                 place.is_decoded = decoded.is_some();
                 place.payload = decoded.or_else(|| payloads().next()).unwrap_or_default();
             }
-            place.schema = schema;
+            place
+        }));
+        found.extend_from_slice(&places);
+        places
+    });
+    found
+}
+
+/// Gets the empty place of a value and the value's schema. Returns the alternatives whose contents are to be visited.
+type Visit<'v> = &'v mut dyn FnMut(&Place, &Value) -> Vec<Place>;
+
+/// Visits each value, the outer ones first. A type that contains itself is expanded once. `key` is for a map whose notes have none.
+pub(in crate::schema) fn walk(root: &Value, key: &str, visit: Visit<'_>) {
+    let mut walk = Walk {
+        key,
+        visit,
+        open: Vec::new(),
+    };
+    walk.value(root, &Place::default());
+}
+
+struct Walk<'w> {
+    key: &'w str,
+    visit: Visit<'w>,
+    /// The schemas around the current one.
+    open: Vec<Value>,
+}
+
+impl Walk<'_> {
+    fn value(&mut self, schema: &Value, slot: &Place) {
+        let identity = identity(schema);
+        if self.open.len() > DEEPEST || self.open.contains(&identity) {
+            return;
+        }
+        self.open.push(identity);
+        for place in (self.visit)(slot, schema) {
             self.contents(&place);
-            self.found.push(place);
         }
         self.open.pop();
     }
@@ -181,7 +209,10 @@ impl<'s> Search<'s> {
         for (inner, schema) in inner_values(&whole.schema) {
             let (step, payload) = match inner {
                 Inner::Field(name) => member(name),
-                Inner::Entry { .. } => member(key_of(&whole.schema).unwrap_or("1")),
+                Inner::Entry { has_pattern } => {
+                    let usual = if has_pattern { "1" } else { self.key };
+                    member(key_of(&whole.schema).unwrap_or(usual))
+                }
                 Inner::Index(at) => (at.to_string(), whole.payload.clone()),
                 Inner::Item => ("0".to_owned(), whole.with_an_item()),
             };
@@ -190,6 +221,7 @@ impl<'s> Search<'s> {
                 pointer: format!("{}/{step}", whole.pointer),
                 payload,
                 variants: whole.variants.clone(),
+                violated: whole.violated.clone(),
                 ..Place::default()
             };
             self.value(schema, &slot);

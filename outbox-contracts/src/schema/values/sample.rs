@@ -2,26 +2,27 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{
+use crate::schema::{
+    compare,
     normalize::{Normalized, is_of, normalize, properties, requires, type_of, values},
     serde_model::notes::key_of,
 };
 
 /// Longer texts are not generated.
-pub(super) const LONGEST: usize = 1 << 20;
+pub(in crate::schema) const LONGEST: usize = 1 << 20;
 /// Longer lists are not generated.
 pub(super) const MOST_ITEMS: usize = 2000;
 /// The most parts of one value, and the most values of a message that are probed.
-pub(super) const MOST_VALUES: usize = 5000;
+pub(in crate::schema) const MOST_VALUES: usize = 5000;
 /// The depth down to which a sample has optional parts, and the depth at which a recursive type is given up.
 const FULL: u32 = 6;
 const DEEPEST: u32 = 12;
 /// Texts for a field whose type accepts less than its schema says. They let the probe reach the other fields.
-pub(super) const FILLERS: [&str; 5] = ["text", "1", "EUR", "somebody@example.com", UUID];
-pub(super) const UUID: &str = "018f6f0e-7b5c-7cc1-9d5c-2f6a1e0b4c3d";
+pub(in crate::schema) const FILLERS: [&str; 5] = ["text", "1", "EUR", "somebody@example.com", UUID];
+pub(in crate::schema) const UUID: &str = "018f6f0e-7b5c-7cc1-9d5c-2f6a1e0b4c3d";
 
 /// A value that has its optional parts too.
-pub(super) fn sample(schema: &Value) -> Value {
+pub(in crate::schema) fn sample(schema: &Value) -> Value {
     let mut generator = Generator {
         is_full: true,
         ..Generator::new(schema, FILLERS[0])
@@ -30,7 +31,10 @@ pub(super) fn sample(schema: &Value) -> Value {
 }
 
 /// Values that have only the required parts, one for each filler.
-pub(super) fn smallest(schema: &Normalized, root: &Value) -> impl Iterator<Item = Value> {
+pub(in crate::schema) fn smallest(
+    schema: &Normalized,
+    root: &Value,
+) -> impl Iterator<Item = Value> {
     FILLERS
         .into_iter()
         .filter_map(|filler| Generator::new(root, filler).of(schema, 0))
@@ -129,8 +133,8 @@ impl<'s> Generator<'s> {
 
     fn text(&self, schema: &Normalized) -> Value {
         let has_pattern = schema.contains_key("pattern");
-        let matching = (self.is_full && has_pattern)
-            .then(|| super::compare::example(&json!(schema), self.root));
+        let matching =
+            (self.is_full && has_pattern).then(|| compare::example(&json!(schema), self.root));
         let known = matching
             .flatten()
             .or_else(|| formatted(schema).map(Value::from));
@@ -164,7 +168,7 @@ fn bound(schema: &Normalized, keyword: &str) -> Option<f64> {
     schema.get(keyword).and_then(Value::as_f64)
 }
 
-pub(super) fn size(schema: &Normalized, keyword: &str) -> Option<usize> {
+pub(in crate::schema) fn size(schema: &Normalized, keyword: &str) -> Option<usize> {
     let size = schema.get(keyword).and_then(Value::as_u64)?;
     usize::try_from(size).ok()
 }
@@ -195,7 +199,7 @@ fn number(schema: &Normalized) -> Value {
     json!(number)
 }
 
-pub(super) fn text(schema: &Normalized) -> String {
+pub(in crate::schema) fn text(schema: &Normalized) -> String {
     let padding = size(schema, "minLength").unwrap_or(0).saturating_sub(4);
     let mut text = format!("text{}", "x".repeat(padding));
     text.truncate(size(schema, "maxLength").unwrap_or(text.len()));

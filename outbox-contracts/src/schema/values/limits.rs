@@ -1,11 +1,11 @@
-//! Generates the values with which a type is probed.
+//! Generates the values at and beyond the limits of one schema.
 
 use serde_json::{Number, Value, json};
 
+use super::sample::{LONGEST, MOST_ITEMS, fitted, size, smallest_of_any};
 use crate::schema::{
     bounds::integers,
     normalize::{Normalized, others, type_of, values},
-    sample::{LONGEST, MOST_ITEMS, fitted, size, smallest_of_any},
 };
 
 const LONG_TEXT: usize = 70_000;
@@ -20,9 +20,48 @@ pub(in crate::schema) fn is_long(value: &Value) -> bool {
     }
 }
 
+/// The smallest and the largest scalar that a schema allows. `largest` and `longest` stand for the limits that a number and a text lack.
+/// There are none if a rule makes them hard to find.
+pub(in crate::schema) fn ends(schema: &Normalized, largest: f64, longest: usize) -> Vec<Value> {
+    match type_of(schema) {
+        _ if is_intricate(schema) => Vec::new(),
+        Some("boolean") => vec![json!(false)],
+        Some("integer") => <[i128; 2]>::from(integers(schema))
+            .into_iter()
+            .filter_map(whole)
+            .collect(),
+        Some("number") => {
+            let limit =
+                |(keyword, or): (&str, f64)| schema.get(keyword).cloned().unwrap_or(json!(or));
+            [("minimum", -largest), ("maximum", largest)]
+                .map(limit)
+                .into()
+        }
+        Some("string") => {
+            let least = size(schema, "minLength").unwrap_or(0);
+            let most = size(schema, "maxLength").unwrap_or(longest).max(least);
+            [least, most]
+                .map(|length| "a".repeat(length.min(LONGEST)).into())
+                .into()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn is_intricate(schema: &Normalized) -> bool {
+    let has = |keywords: &[&str]| keywords.iter().any(|keyword| schema.contains_key(*keyword));
+    has(&[
+        "const",
+        "not",
+        "multipleOf",
+        "exclusiveMinimum",
+        "exclusiveMaximum",
+    ]) || type_of(schema) == Some("string") && has(&["format", "pattern"])
+}
+
 /// Values that the schema allows, and that custom code is likely to reject. `smallest` is known to decode. Long texts, lists and maps take
 /// most of the time, and find only the limits of code, so they are left out unless the place `has_code`.
-pub(super) fn valid(
+pub(in crate::schema) fn valid(
     schema: &Normalized,
     smallest: &Value,
     root: &Value,
@@ -36,39 +75,23 @@ pub(super) fn valid(
     if let Some(values) = values(schema) {
         return values.into_iter().cloned().collect();
     }
-    let has = |keywords: &[&str]| keywords.iter().any(|keyword| schema.contains_key(*keyword));
-    let bound = |keyword: &str| schema.get(keyword).and_then(Value::as_f64);
-    match type_of(schema) {
-        _ if has(&["not", "multipleOf", "exclusiveMinimum", "exclusiveMaximum"]) => Vec::new(),
-        Some("boolean") => vec![json!(false)],
-        Some("integer") => {
-            let (least, most) = integers(schema);
-            [least, -1, 0, 1, 7, most]
-                .into_iter()
-                .filter(|number| (least..=most).contains(number))
-                .filter_map(whole)
-                .collect()
-        }
-        Some("number") => {
-            let least = bound("minimum").unwrap_or(-1e15);
-            let most = bound("maximum").unwrap_or(1e15);
-            [least, 0.0, most]
-                .into_iter()
-                .filter(|number| (least..=most).contains(number))
-                .map(Value::from)
-                .collect()
-        }
-        Some("string") if !has(&["format", "pattern"]) => {
-            let least = size(schema, "minLength").unwrap_or(0);
-            let most =
-                size(schema, "maxLength").unwrap_or(letters + least * usize::from(!has_code));
+    let least = size(schema, "minLength").unwrap_or(0);
+    let longest = letters + least * usize::from(!has_code);
+    let mut all = ends(schema, 1e15, longest);
+    let is_between = |number: &Value| matches!(&*all, [least, most] if (least.as_f64()..=most.as_f64()).contains(&number.as_f64()));
+    let further = match type_of(schema) {
+        _ if is_intricate(schema) => Vec::new(),
+        Some("integer") => [-1, 0, 1, 7]
+            .map(Value::from)
+            .into_iter()
+            .filter(is_between)
+            .collect(),
+        Some("number") => Vec::from_iter(Some(json!(0.0)).filter(is_between)),
+        Some("string") => {
             let mut texts = Vec::from(["A", "1", " ", "-", "\n"].map(|text| fitted(text, schema)));
-            texts.extend(
-                [least, most.max(least)].map(|length| "a".repeat(length.min(LONGEST)).into()),
-            );
             // Its length must be valid in every unit.
             texts.extend(
-                (least.max(1) < most)
+                (least.max(1) < size(schema, "maxLength").unwrap_or(longest))
                     .then(|| ("a".repeat(least.clamp(1, LONGEST) - 1) + "é").into()),
             );
             texts
@@ -93,11 +116,13 @@ pub(super) fn valid(
             vec![map]
         }
         _ => Vec::new(),
-    }
+    };
+    all.extend(further);
+    all
 }
 
 /// For each rule of the schema except a pattern, a value that just violates it.
-pub(super) fn invalid(
+pub(in crate::schema) fn invalid(
     schema: &Normalized,
     smallest: &Value,
     root: &Value,
@@ -135,7 +160,7 @@ pub(super) fn invalid(
 }
 
 /// Texts of which any useful pattern rejects at least one.
-pub(super) fn unusual_texts() -> [Value; 3] {
+pub(in crate::schema) fn unusual_texts() -> [Value; 3] {
     [
         json!(""),
         json!(" "),
