@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde::de::DeserializeOwned;
+use serde::{Serialize, Serializer, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::document::excerpt;
@@ -20,6 +20,33 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
             "nested more than 127 levels deep",
         )
     })
+}
+
+/// Writes a generated payload for the real type. Each object begins with its strings, so that a tag precedes its content as it does in
+/// serde's own output. serde buffers a content that comes first, and can't read all values from that buffer.
+#[must_use]
+pub fn payload_text(payload: &Value) -> String {
+    struct TagsFirst<'v>(&'v Value);
+
+    impl Serialize for TagsFirst<'_> {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            match self.0 {
+                Value::Array(items) => to.collect_seq(items.iter().map(TagsFirst)),
+                Value::Object(fields) => {
+                    let texts = fields.iter().filter(|(_, field)| field.is_string());
+                    let others = fields.iter().filter(|(_, field)| !field.is_string());
+                    to.collect_map(
+                        texts
+                            .chain(others)
+                            .map(|(name, field)| (name, TagsFirst(field))),
+                    )
+                }
+                scalar => scalar.serialize(to),
+            }
+        }
+    }
+
+    serde_json::to_string(&TagsFirst(payload)).expect("a value is valid JSON")
 }
 
 /// The beginning of the error about a file that has conflict markers.

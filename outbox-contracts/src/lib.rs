@@ -16,7 +16,7 @@ pub mod package;
 pub mod schema;
 pub mod service;
 
-pub use self::json::{MERGE_CONFLICT, merge_conflict, pretty};
+pub use self::json::{MERGE_CONFLICT, merge_conflict, payload_text, pretty};
 
 /// The command that makes the schema tests write their files. Neither cmd.exe nor PowerShell can set a variable for one command, so on
 /// Windows, Cargo sets it.

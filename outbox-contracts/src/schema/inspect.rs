@@ -68,11 +68,10 @@ impl Schema {
             Vec::new()
         };
         let (mut inventory, opaque) = types::inventory(declarations, &visits, found);
-        let buffered = types::unbufferable(declarations);
-        let unreadable = match buffered.unreadable.is_empty() {
-            true => &self.unreadable_despite(&opaque, subject) - &buffered.readable,
-            false => buffered.unreadable,
-        };
+        let mut unreadable = types::unbufferable(declarations);
+        if unreadable.is_empty() {
+            unreadable = self.unreadable_despite(&opaque, subject);
+        }
         let omitted = buffered::omitted_variants(&places, subject);
         self.edit_root_note(|note| {
             (note.unreadable, note.omitted) = (unreadable.clone(), omitted.clone())

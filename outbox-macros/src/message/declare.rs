@@ -165,7 +165,7 @@ impl Declaration<'_> {
             add("rule", "impl Validate".to_owned());
         }
         self.parts
-            .push(json!({ "functions": functions, "rules": rules, "keys": keys }));
+            .push(json!({ "functions": functions, "rules": rules, "keys": keys, "is_closed": attrs.deny_unknown_fields() }));
         for (kind, name, ty) in [
             ("deserialize", "From", attrs.type_from()),
             ("deserialize", "TryFrom", attrs.type_try_from()),

@@ -6,6 +6,7 @@ use std::{
 };
 
 use outbox_contracts::{
+    payload_text,
     schema::{self, Code, Custom, Expiry, Subject as _, Terms, Trace},
     service::Nested,
 };
@@ -155,7 +156,7 @@ pub(super) fn versions(newest: MessageInfo, form: Form) -> (Vec<Contract>, Vec<N
             };
             contract.record_function(code, &|payload| {
                 let written = catch_unwind(AssertUnwindSafe(|| {
-                    (newest.read)(lineage.version, &payload.to_string())
+                    (newest.read)(lineage.version, &payload_text(payload))
                 }));
                 written.ok()?.ok()??.parse().ok()
             });

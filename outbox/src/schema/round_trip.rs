@@ -1,6 +1,9 @@
 //! The part of the schema test that compares a type's real output with its schema, and decodes that output again.
 
-use super::Schema;
+use outbox_contracts::schema::Declaration;
+use schemars::SchemaGenerator;
+
+use super::{Schema, declare};
 use crate::message::MessageInfo;
 
 const UNREADABLE: &str = "serde must read and write a field in the one form that its schema names, and a flattened field needs a name of \
@@ -15,6 +18,14 @@ const MISWRITTEN: &str = "name the written type with `#[schemars(with = \"…\")
     crate in the build can change the form by enabling a feature, such as rust_decimal's `serde-float`";
 
 pub(super) fn check(schema: &Schema, message: &MessageInfo) -> Result<(), String> {
+    let (_, types) = declare::collect(|| (message.json_schema)(SchemaGenerator::default()));
+    if let Some(closed) = Declaration::closed_option(&types.declarations) {
+        return Err(format!(
+            "message `{}` ({schema}) would lose its flattened `Option<{closed}>` once a field is added beside it: serde does not support \
+             `deny_unknown_fields` together with `flatten`; remove `deny_unknown_fields` from `{closed}`",
+            schema.short.title()
+        ));
+    }
     let faults = [
         (
             "can't read what it writes",

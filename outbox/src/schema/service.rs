@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
 use outbox_contracts::{
     build::Build,
-    file,
+    file, payload_text,
     schema::{DECODE, ENCODE, Terms},
     service::{self, Entry, Reader},
 };
@@ -223,7 +223,7 @@ impl Service {
                         let version = newest.version;
                         newest.record_function(ENCODE, &|payload| {
                             Some(body(
-                                &encoder.encode(version, &payload.to_string()).ok()?.body,
+                                &encoder.encode(version, &payload_text(payload)).ok()?.body,
                             ))
                         });
                     }
@@ -250,7 +250,7 @@ impl Service {
                 let version = newest.version;
                 newest.record_function(DECODE, &|payload| {
                     let decoded = std::panic::catch_unwind(|| {
-                        decode(version, payload.to_string().as_bytes())
+                        decode(version, payload_text(payload).as_bytes())
                     });
                     decoded.ok()?.ok()?.1.parse().ok()
                 });

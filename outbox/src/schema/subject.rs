@@ -2,7 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use outbox_contracts::schema::{Subject, Tracer};
+use outbox_contracts::{
+    payload_text,
+    schema::{Subject, Tracer},
+};
 use serde_json::Value;
 
 use crate::message::MessageInfo;
@@ -47,5 +50,5 @@ impl Subject for MessageInfo {
 }
 
 fn run<T>(code: fn(&str) -> T, payload: &Value) -> Option<T> {
-    catch_unwind(|| code(&payload.to_string())).ok()
+    catch_unwind(|| code(&payload_text(payload))).ok()
 }

@@ -55,7 +55,7 @@ impl Declaration {
             let mut written = BTreeSet::new();
             if field.is_flattened || tag.is_some() && name.is_empty() {
                 annotate_maps(whole, ty, inner);
-                let (ty, is_optional) = unwrapped(ty);
+                let (ty, is_optional) = name::unwrapped(ty);
                 if let Some(inner) = inner.get(ty) {
                     written = field_names(inner);
                     if is_optional {
@@ -137,7 +137,7 @@ fn annotate_field(
 
 /// Notes the type of the keys of each map within a field.
 fn annotate_maps(schema: &mut Value, ty: &str, schemas: &BTreeMap<&str, Value>) {
-    let (ty, _) = unwrapped(ty);
+    let (ty, _) = name::unwrapped(ty);
     let (inner, part) = match (name::base(ty), name::split(ty).1.as_slice()) {
         _ if !name::is_library(ty) => return,
         ("BTreeMap" | "HashMap" | "IndexMap", [key, value, ..]) => {
@@ -167,15 +167,6 @@ fn annotate_maps(schema: &mut Value, ty: &str, schemas: &BTreeMap<&str, Value>) 
     };
     if let Some(part) = part {
         annotate_maps(part, inner, schemas);
-    }
-}
-
-/// Removes pointers and `Option`s from a type, and returns whether there was an `Option`.
-fn unwrapped(ty: &str) -> (&str, bool) {
-    match (name::base(ty), name::split(ty).1.as_slice()) {
-        ("Option", [inner]) if name::is_library(ty) => (unwrapped(inner).0, true),
-        ("Box" | "Rc" | "Arc" | "Cow", [inner, ..]) if name::is_library(ty) => unwrapped(inner),
-        _ => (ty, false),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::name;
 use crate::schema::Code;
 
 /// The description of one Rust type.
@@ -39,6 +40,8 @@ pub(super) struct Part {
     pub(super) content: Option<String>,
     /// Whether the part is a variant with `#[serde(other)]`.
     pub(super) is_other: bool,
+    /// Whether the part is a type with `deny_unknown_fields`.
+    pub(super) is_closed: bool,
     /// A field with several names has a part for each, of which one has this.
     pub(super) field: Option<Member>,
 }
@@ -107,6 +110,28 @@ impl Declaration {
             names: names.to_vec(),
             parts: serde_json::from_str(parts).expect("the macro writes valid parts"),
         }
+    }
+
+    /// Finds a type with `deny_unknown_fields` and a flattened field that is itself in a flattened `Option`. serde shows it the fields
+    /// beside it, and reads `None` as soon as there is one.
+    #[must_use]
+    pub fn closed_option(all: &[Self]) -> Option<&'static str> {
+        let options = all.iter().flat_map(Self::flattened).map(name::unwrapped);
+        let options =
+            Vec::from_iter(options.filter_map(|(ty, is_optional)| is_optional.then_some(ty)));
+        let closed = all.iter().find(|one| {
+            options.contains(&one.names[0])
+                && one.parts.iter().any(|part| part.is_closed)
+                && one.flattened().next().is_some()
+        });
+        closed.map(|one| name::base(one.names[0]))
+    }
+
+    fn flattened(&self) -> impl Iterator<Item = &'static str> {
+        let is_flattened =
+            |part: &&Part| part.field.as_ref().is_some_and(|field| field.is_flattened);
+        let parts = self.parts.iter().filter(is_flattened);
+        parts.filter_map(|part| Some(self.names[part.ty?]))
     }
 
     /// Whether serde buffers a part in whatever order its fields come.

@@ -78,17 +78,9 @@ pub(super) fn inventory(
     (inventory, opaque)
 }
 
-/// The paths of the values within tagged and flattened types that serde can't read from its buffer: a `RawValue`, and the entries of a map
-/// with numbers as keys. Probing misjudges both lists.
-#[derive(Default)]
-pub(super) struct Unbufferable {
-    /// These are always buffered, but a fallback can hide the error.
-    pub(super) unreadable: BTreeSet<String>,
-    /// These `RawValue`s are buffered only in generated payloads, whose sorted fields can put an adjacently tagged enum's content before its tag.
-    pub(super) readable: BTreeSet<String>,
-}
-
-pub(super) fn unbufferable(declarations: &[Declaration]) -> Unbufferable {
+/// The paths of the values that serde can't read from the buffer of a tagged or flattened type: a `RawValue`, a 128-bit integer, and the
+/// entries of a map with numbers as keys. Probing misses these if a fallback hides the error.
+pub(super) fn unbufferable(declarations: &[Declaration]) -> BTreeSet<String> {
     Walk::through(declarations, &[]).unbufferable
 }
 
@@ -138,7 +130,7 @@ struct Walk<'w> {
     /// The types and rules that become sites if probing finds that they differ from the schema.
     suspects: Vec<Site>,
     inventory: Inventory,
-    unbufferable: Unbufferable,
+    unbufferable: BTreeSet<String>,
 }
 
 impl<'w> Walk<'w> {
@@ -149,7 +141,7 @@ impl<'w> Walk<'w> {
             open: Vec::new(),
             suspects: Vec::new(),
             inventory: Inventory::default(),
-            unbufferable: Unbufferable::default(),
+            unbufferable: BTreeSet::new(),
         };
         if let Some(message) = declarations.first() {
             walk.any_type(
@@ -201,12 +193,13 @@ impl<'w> Walk<'w> {
             ) => self.any_type(item, &at.at("[]")),
             ("BTreeMap" | "HashMap" | "IndexMap", [key, value, ..]) => {
                 if key_range(key).is_some() && at.is_always_buffered && !at.is_bypassed {
-                    self.unbufferable.unreadable.insert(at.at("*").path);
+                    self.unbufferable.insert(at.at("*").path);
                 }
                 self.any_type(
                     key,
                     &Position {
                         is_validated: false,
+                        is_always_buffered: false,
                         ..at.clone()
                     },
                 );
@@ -219,12 +212,9 @@ impl<'w> Walk<'w> {
             }
             ("PhantomData", _) => {}
             (base, arguments) => {
-                if base == "RawValue" && at.is_buffered {
-                    if !at.is_always_buffered {
-                        self.unbufferable.readable.insert(at.path.clone());
-                    } else if !at.is_bypassed {
-                        self.unbufferable.unreadable.insert(at.path.clone());
-                    }
+                let is_unbufferable = ["RawValue", "i128", "u128"].contains(&base);
+                if is_unbufferable && at.is_always_buffered && !at.is_bypassed {
+                    self.unbufferable.insert(at.path.clone());
                 }
                 self.departure(ty, at);
                 self.suspects.push(at.site(

@@ -38,6 +38,15 @@ pub(super) fn short(name: &str) -> String {
     }
 }
 
+/// Removes pointers and `Option`s from a type, and returns whether there was an `Option`.
+pub(super) fn unwrapped(ty: &str) -> (&str, bool) {
+    match (base(ty), split(ty).1.as_slice()) {
+        ("Option", [inner]) if is_library(ty) => (unwrapped(inner).0, true),
+        ("Box" | "Rc" | "Arc" | "Cow", [inner, ..]) if is_library(ty) => unwrapped(inner),
+        _ => (ty, false),
+    }
+}
+
 /// Whether the outermost type is built into the language, or comes from a well-known crate.
 pub(super) fn is_library(name: &str) -> bool {
     trace::is_library(name)
