@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::schema::{
     Change, Schema,
     advice::{Edit, renamed_parts},
-    normalize::{Normalized, normalize, others, properties, property, requires, type_of},
+    normalize::{Normalized, normalize, others, properties, property, requires, type_of, values},
     paths::{is_within, split},
     values::places,
 };
@@ -18,19 +18,7 @@ pub(in crate::schema) fn skeleton(older: &Schema, newer: &Schema, changes: &[Cha
     let mut functions = BTreeMap::new();
     let mut convert = |old: &str, new: &str| {
         let to = type_at(&newer.reads, new);
-        let (from, definition) = match &*places::at(&older.writes, old) {
-            [one] | [one, _]
-                if properties(&one.schema).next().is_some() && one.variants.is_empty() =>
-            {
-                let name = format!(
-                    "Old{}",
-                    type_at(&older.writes, old).replace("serde_json::", "")
-                );
-                let definition = definition(&name, &one.schema, &older.writes);
-                (name, definition)
-            }
-            _ => (type_at(&older.writes, old), String::new()),
-        };
+        let (from, definition) = old_type(&older.writes, old);
         let subject = if definition.is_empty() && !new.is_empty() {
             split(new).1
         } else {
@@ -127,6 +115,30 @@ pub(in crate::schema) fn skeleton(older: &Schema, newer: &Schema, changes: &[Cha
     )
 }
 
+/// The type that a function takes for the earlier value at a path, and its definition if it needs one. The earlier name now stands for
+/// the new type.
+fn old_type(root: &Value, path: &str) -> (String, String) {
+    let ty = type_at(root, path);
+    let name = format!("Old{}", ty.replace("serde_json::", ""));
+    let is_named = path.is_empty() || root["$defs"].get(&ty).is_some();
+    let mut places = places::at(root, path);
+    places.retain(|place| type_of(&place.schema) != Some("null"));
+    let definition = match &*places {
+        [one] if properties(&one.schema).next().is_some() && one.variants.is_empty() => {
+            definition(&name, &one.schema, root)
+        }
+        _ if !is_named => return (ty, String::new()),
+        [one] if one.variants.is_empty() && values(&one.schema).is_none() => {
+            return (rust_type(&json!(one.schema)), String::new());
+        }
+        _ => format!("enum {name} {{ /* the earlier variants, with their serde attributes */ }}"),
+    };
+    (
+        name,
+        format!("    #[derive(serde::Deserialize)]\n    {definition}\n"),
+    )
+}
+
 fn definition(name: &str, object: &Normalized, root: &Value) -> String {
     let fields = properties(object).map(|(name, field)| {
         let is_optional = !requires(object, name)
@@ -138,10 +150,7 @@ fn definition(name: &str, object: &Normalized, root: &Value) -> String {
             false => format!("{name}: {}", rust_type(field)),
         }
     });
-    format!(
-        "    #[derive(serde::Deserialize)]\n    struct {name} {{ {} }}\n",
-        Vec::from_iter(fields).join(", ")
-    )
+    format!("struct {name} {{ {} }}", Vec::from_iter(fields).join(", "))
 }
 
 fn type_at(root: &Value, path: &str) -> String {
