@@ -198,6 +198,7 @@ impl<'s> Pair<'_, 's> {
                     && (!needs_value || written.includes(&site.field))
                     && self.written.may_write(&site.variants)
                     && !read.is_unreached(site, &written)
+                    && !read.has_noted_key(site, self.written)
                     && !read.has_unused_aliases(site, self.written)
             };
             shared.extend(

@@ -19,6 +19,8 @@ pub(crate) enum Edit {
     Withdrawn(&'static str),
     /// A term changed in a way that needs this care.
     Caution(&'static str),
+    /// Only the stored messages show whether the change is harmless, for this reason.
+    Unproved(&'static str),
     Other,
 }
 

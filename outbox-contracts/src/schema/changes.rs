@@ -71,11 +71,18 @@ impl Change {
         self.backward.is_some() || self.forward.is_some()
     }
 
-    /// Whether the change is accepted, but needs care that no schema can take.
+    /// Whether the change breaks no schema, but needs care that no schema can take.
     #[doc(hidden)]
     #[must_use]
     pub fn is_caution(&self) -> bool {
-        matches!(self.edit, Edit::Caution(_))
+        matches!(self.edit, Edit::Caution(_) | Edit::Unproved(_))
+    }
+
+    /// Whether only the stored messages can show that the change is harmless.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_rehearsal(&self) -> bool {
+        matches!(self.edit, Edit::Unproved(_))
     }
 }
 
@@ -88,7 +95,7 @@ impl fmt::Display for Change {
         }
         match self.edit {
             Edit::Withdrawn(why) => return write!(f, "\n    breaks a guarantee: {why}"),
-            Edit::Caution(what) => return write!(f, "\n    {what}"),
+            Edit::Caution(what) | Edit::Unproved(what) => return write!(f, "\n    {what}"),
             _ => {}
         }
         match (&self.backward, &self.forward) {

@@ -132,10 +132,8 @@ impl Schema {
 
     /// Lists the places at which a newer schema has other code, if values of both builds reach it.
     pub(super) fn code_changes(&self, newer: &Self) -> Vec<Change> {
-        let caution = |what| {
-            let advice = "a schema can't show whom this breaks; rehearse the stored messages before you deploy";
-            Change::of_term(what, Edit::Caution(advice))
-        };
+        let caution =
+            |what| Change::of_term(what, Edit::Unproved("a schema can't show whom this breaks"));
         let mut changes = Vec::new();
         for (one, other, verb) in [(newer, self, "added"), (self, newer, "removed")] {
             let sites = one.sites();
@@ -224,7 +222,7 @@ impl Schema {
                 .all(|path| places::at(&writer.writes, path).is_empty())
     }
 
-    /// Warns about the variants that this schema still reads without writing them, and that `newer` rejects.
+    /// Marks the variants that this schema still reads without writing them, and that `newer` rejects.
     pub(super) fn caution_about_variants(&self, newer: &Self, changes: &mut [Change]) {
         if changes.iter().any(Change::is_breaking) {
             return;
@@ -238,11 +236,18 @@ impl Schema {
                 .iter()
                 .any(|problem| is_within(&problem.path, &change.path))
             {
-                change.edit = Edit::Caution(
-                    "a stored message with this variant would become a dead letter; check that none is left before you deploy",
-                );
+                change.edit =
+                    Edit::Unproved("a stored message with this variant would become a dead letter");
             }
         }
+    }
+
+    /// Whether a site is only the type of a map's keys, which the notes of both schemas judge.
+    pub(crate) fn has_noted_key(&self, site: &Site, other: &Self) -> bool {
+        site.origin == Origin::Library
+            && is_key_type(&site.code)
+            && self.has_notes()
+            && other.has_notes()
     }
 
     /// Whether a function may make serde require an `Option`, and no note would say so.
@@ -265,8 +270,7 @@ impl Schema {
             let is_read = |one: &Site| one.code == site.code && read.includes(&one.field);
             return !self.has_notes() && self.sites().iter().any(is_read);
         }
-        let is_key = site.origin == Origin::Library && is_key_type(&site.code);
-        if is_key && self.has_notes() && other.has_notes() {
+        if self.has_noted_key(site, other) {
             return false;
         }
         // A rule also runs on a field's default, and an alias reads another field.

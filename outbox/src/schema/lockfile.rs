@@ -68,14 +68,42 @@ fn check_type<M: Message>(crate_folder: &str, of_enum: Option<Enum<'_>>) {
     }
 }
 
+/// What the user has asked of the tests.
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    Compare,
+    /// Write the files of compatible changes.
+    Accept,
+    /// Also write those of the changes that only a rehearsal can decide.
+    Rehearsed,
+}
+
 /// Whether the user has asked the tests to write their files.
 #[track_caller]
 pub(super) fn is_accepting() -> bool {
+    mode() != Mode::Compare
+}
+
+#[track_caller]
+fn mode() -> Mode {
     // In cmd.exe, `set OUTBOX_SCHEMA=accept && cargo test` makes the space part of the value.
     match std::env::var(ACCEPT).as_deref().map(str::trim_end) {
-        Ok("accept") => true,
-        Err(_) | Ok("") => false,
-        Ok(other) => panic!("{ACCEPT} is `{other}`; the only value it takes is `accept`"),
+        Ok("accept") => Mode::Accept,
+        Ok("rehearsed") => Mode::Rehearsed,
+        Err(_) | Ok("") => Mode::Compare,
+        Ok(other) => panic!("{ACCEPT} is `{other}`; it takes `accept` or `rehearsed`"),
+    }
+}
+
+/// Refuses the changes that `told` describes, unless the user has tried them on the stored messages.
+pub(super) fn require_rehearsal(told: &str) -> Result<(), String> {
+    match mode() {
+        Mode::Rehearsed => Ok(()),
+        _ => Err(format!(
+            "{told}\nThe test can't decide this. Rehearse the stored messages with this build, unless there are none; then run `{}`, and \
+             commit the file",
+            COMMAND.replace("accept", "rehearsed")
+        )),
     }
 }
 
@@ -132,7 +160,7 @@ impl Lockfile {
                 ""
             }
         })?;
-        super::steps::check(&MessageInfo::of::<M>(), schema.full(), !writes.is_empty())?;
+        super::steps::check(&MessageInfo::of::<M>(), schema.full(), is_new)?;
         let mut version = Some(schema.version());
         while let Some(this) = version {
             self.golden::<M>(this)?;
@@ -247,8 +275,14 @@ impl Lockfile {
             ));
         }
         self.hold_earlier(&newer)?;
+        if changes.iter().any(Change::needs_rehearsal) {
+            require_rehearsal(&told)?;
+        }
         if self.accept {
-            for change in changes.iter().filter(|change| change.is_caution()) {
+            for change in changes
+                .iter()
+                .filter(|change| change.is_caution() && !change.needs_rehearsal())
+            {
                 super::warn(&format!("message `{title}` ({schema}): {change}"));
             }
             let mut writes = Vec::new();

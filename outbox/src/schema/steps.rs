@@ -6,14 +6,14 @@ use std::{
 };
 
 use outbox_contracts::{
-    file,
+    file, payload_text,
     schema::step::{Action, Failure, Steps},
 };
 use serde_json::Value;
 
 use super::{
     Contract,
-    lockfile::{earlier_numbers, package_folder},
+    lockfile::{earlier_numbers, package_folder, require_rehearsal},
 };
 use crate::{
     message::MessageInfo,
@@ -38,19 +38,17 @@ pub(super) struct Proved {
     pub(super) cautions: Vec<String>,
 }
 
-/// Proves all steps. `warns` is whether to print the cautions.
-pub(super) fn check(message: &MessageInfo, newer: &Contract, warns: bool) -> Result<(), String> {
+/// Proves all steps. If the version `is_new`, the custom code that it changes needs a rehearsal.
+pub(super) fn check(message: &MessageInfo, newer: &Contract, is_new: bool) -> Result<(), String> {
     for step in message.steps {
-        for caution in prove(message, newer, step.from)?
-            .cautions
-            .iter()
-            .filter(|_| warns)
-        {
-            super::warn(&format!(
-                "message `{}`, step from version {}: {caution}",
+        let cautions = prove(message, newer, step.from)?.cautions;
+        if is_new && step.from + 1 == newer.version && !cautions.is_empty() {
+            require_rehearsal(&format!(
+                "message `{}` ({newer}) changes custom code that its step from version {} does not convert:\n  {}\n",
                 newer.title(),
-                step.from
-            ));
+                step.from,
+                cautions.join("\n  ")
+            ))?;
         }
     }
     Ok(())
@@ -108,7 +106,7 @@ pub(super) fn prove(
             .filter(|step| step.from >= version)
             .map(edits)
             .collect(),
-        read: &|payload| read(message, version, &payload.to_string()),
+        read: &|payload| read(message, version, &payload_text(payload)),
         subject: message,
         is_view: message.lineage.is_view,
     };

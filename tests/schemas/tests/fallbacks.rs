@@ -327,7 +327,7 @@ fn the_real_type_judges_nested_types_without_the_attribute() {
 }
 
 #[test]
-fn accept_warns_about_a_changed_adapter() {
+fn changed_custom_code_is_accepted_only_after_a_rehearsal() {
     // `serde_as` expands to such a `with`.
     let code = |unit| {
         format!(
@@ -341,13 +341,28 @@ fn accept_warns_about_a_changed_adapter() {
             message struct M {{ #[serde(with = "As::<{unit}>")] #[schemars(with = "i64")] at: i64 }}"#
         )
     };
-    let (result, verdict) = change(&code(1), &code(1000), &[Files::Current]).remove(0);
-    let output = result.expect("accepted");
-    assert!(
-        output.contains("warning: message `M` (t version 1): `at`: the code changed from `As::<1>"),
-        "{output}"
+    let cases = cases!();
+    let package = cases.package("[package.metadata.outbox]\nschema = true");
+    compile(&package, &code(1));
+    run(&package, "accept").expect("the old code is accepted");
+    let old = [SCHEMA, SERVICE].map(|name| read(&package, name));
+    compile(&package, &code(1000));
+    for mode in ["", "accept"] {
+        let output = run(&package, mode).expect_err("refused");
+        assert!(
+            output.contains("`at`: the code changed from `As::<1>") && output.contains("rehearsed"),
+            "{output}"
+        );
+        assert_eq!(read(&package, SCHEMA), old[0]);
+    }
+    run(&package, "rehearsed").expect("accepted");
+    run(&package, "").expect("the tests pass");
+    let [deployed, new] = [&old[1], &read(&package, SERVICE)]
+        .map(|text| Service::from_json(text).expect("a service file"));
+    assert_eq!(
+        check(&new, &[deployed], None, &Options::default()).verdict,
+        Verdict::Unknown
     );
-    assert_eq!(verdict, Verdict::Unknown);
 }
 
 #[test]
@@ -386,7 +401,7 @@ fn a_wider_key_and_an_alias_that_becomes_a_field_are_refused() {
             .expect("two");
         assert!(current.0.expect_err(reason).contains(reason));
         assert_eq!(current.1, Verdict::Breaks);
-        assert!(released.0.is_err() || released.0.is_ok_and(|output| output.contains("warning")));
+        released.0.expect_err("refused");
         assert_ne!(released.1, Verdict::Safe);
     }
 }
@@ -611,7 +626,7 @@ fn a_raw_value_is_refused_even_if_a_fallback_hides_the_error() {
 }
 
 #[test]
-fn a_fallback_hides_neither_numbers_as_keys_nor_a_default_for_an_omitted_none() {
+fn a_fallback_hides_neither_unreadable_numbers_nor_a_default_for_an_omitted_none() {
     let wrap =
         r#"#[serde(default = "yes", skip_serializing_if = "Option::is_none")] wrap: Option<bool>"#;
     for (old, new, place) in [
@@ -622,6 +637,11 @@ fn a_fallback_hides_neither_numbers_as_keys_nor_a_default_for_an_omitted_none() 
                 "",
             ),
             "at `by.fees.*`",
+        ),
+        (
+            payment("", ""),
+            payment("fee: Option<u128>", ""),
+            "at `by.fee`",
         ),
         (
             gift("note: String"),
@@ -639,12 +659,76 @@ fn a_fallback_hides_neither_numbers_as_keys_nor_a_default_for_an_omitted_none() 
 }
 
 #[test]
-fn an_adjacently_tagged_enum_may_have_an_optional_raw_value() {
+fn an_adjacently_tagged_enum_may_have_values_that_serde_cannot_buffer() {
+    // serde buffers the content only if it precedes the tag, which it never writes.
     let code = r#"message #[serde(tag = "type", content = "data")] enum M {
-        Empty, Given { #[schemars(with = "serde_json::Value")] raw: Option<Box<serde_json::value::RawValue>> }
+        Empty,
+        Given { #[schemars(with = "serde_json::Value")] raw: Option<Box<serde_json::value::RawValue>> },
+        Counted { bins: std::collections::BTreeMap<u8, u8>, total: u128 },
     }"#;
-    let (result, _) = change(code, code, &[Files::Current]).remove(0);
+    let (result, verdict) = change(code, code, &[Files::Current]).remove(0);
     result.expect("accepted");
+    assert_eq!(verdict, Verdict::Safe);
+}
+
+#[test]
+fn a_flattened_option_cannot_deny_the_fields_beside_it() {
+    let code = |attribute| {
+        format!(
+            "message struct M {{ #[serde(flatten)] gift: Option<Gift> }}
+            payload {attribute} struct Gift {{ note: String, #[serde(flatten)] wrap: Wrap }}
+            payload struct Wrap {{ paper: bool }}"
+        )
+    };
+    let (result, _) = change(
+        &code(""),
+        &code("#[serde(deny_unknown_fields)]"),
+        &[Files::Current],
+    )
+    .remove(0);
+    let output = result.expect_err("refused");
+    assert!(
+        output.contains("remove `deny_unknown_fields` from `Gift`"),
+        "{output}"
+    );
+}
+
+#[test]
+fn code_that_reads_only_tags_is_sampled() {
+    let code = |body| {
+        format!(
+            r#"fn read<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<Size>, D::Error> {{
+                serde::Deserialize::deserialize(from).map(|sizes: Vec<Size>| {body})
+            }}
+            payload #[serde(tag = "size")] enum Size {{ Small, Large }}
+            message struct M {{ #[serde(deserialize_with = "read")] sizes: Vec<Size> }}"#
+        )
+    };
+    let verdict = |body| {
+        change(&code("sizes"), &code(body), &[Files::Current])
+            .remove(0)
+            .1
+    };
+    assert_eq!(verdict("sizes"), Verdict::Safe);
+    assert_eq!(
+        verdict("sizes.iter().map(|_| Size::Small).collect()"),
+        Verdict::Unknown
+    );
+}
+
+#[test]
+fn numbers_as_keys_do_not_count_as_custom_code() {
+    let code = |attribute| {
+        format!("message struct M {{ {attribute} bins: std::collections::BTreeMap<u8, u8> }}")
+    };
+    let (result, verdict) = change(
+        &code(""),
+        &code("#[serde(skip_deserializing)]"),
+        &[Files::Current],
+    )
+    .remove(0);
+    result.expect("accepted");
+    assert_eq!(verdict, Verdict::Safe);
 }
 
 #[test]
@@ -705,7 +789,10 @@ fn the_test_names_the_cause_of_a_subtle_change() {
             "would become a dead letter",
         ),
     ] {
-        let (Ok(output) | Err(output)) = change(&old, &new, &[Files::Current]).remove(0).0;
+        let output = change(&old, &new, &[Files::Current])
+            .remove(0)
+            .0
+            .expect_err(cause);
         assert!(output.contains(cause), "expected {cause} in:\n{output}");
     }
 }

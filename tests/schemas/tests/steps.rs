@@ -30,8 +30,12 @@ const SERVICE: &str = r#"
 
 fn accept(package: &Package<'_>, code: &str) -> Result<String, String> {
     package.compile(code, Target::Tests).expect("compiles");
+    run(package, "accept")
+}
+
+fn run(package: &Package<'_>, mode: &str) -> Result<String, String> {
     let ran = Command::new(package.path("case"))
-        .envs([("OUTBOX_SCHEMA", "accept"), ("RUST_BACKTRACE", "0")])
+        .envs([("OUTBOX_SCHEMA", mode), ("RUST_BACKTRACE", "0")])
         .current_dir(package.path(""))
         .output()
         .expect("starts");
@@ -447,5 +451,54 @@ fn a_step_that_cannot_be_proved_or_leaves_a_gap_does_not_compile() {
         errors.matches(": error").count(),
         mistakes.len(),
         "{errors}"
+    );
+}
+
+#[test]
+fn a_version_that_adds_custom_code_is_accepted_only_after_a_rehearsal() {
+    let cases = cases!();
+    let package = cases.package(MANIFEST);
+    accept(
+        &package,
+        r#"#[outbox::message(topic = "t")] pub struct M { name: String }"#,
+    )
+    .expect("accepted");
+    let second = |more: &str| {
+        format!(
+            r#"fn is_short(m: &M) -> Result<(), &'static str> {{ (m.name.len() < 500).then_some(()).ok_or("is too long") }}
+            #[outbox::message(topic = "t", version = 2, step(from = 1), validate = is_short)] pub struct M {{ name: String, {more} }}"#
+        )
+    };
+    let refusal = accept(&package, &second("")).expect_err("refused");
+    assert_says(
+        &refusal,
+        &[
+            "step from version 1",
+            "a `validate` function was added",
+            "rehearsed",
+        ],
+    );
+    assert!(!package.path("schemas/t/v2.json").exists());
+    run(&package, "rehearsed").expect("accepted");
+    accept(&package, &second("note: Option<String>")).expect("a later edit needs no rehearsal");
+}
+
+#[test]
+fn the_printed_step_for_an_enum_does_not_take_the_new_type() {
+    let code = |variants| {
+        format!(
+            r#"#[outbox::payload] pub enum Speed {{ {variants} }} #[outbox::message(topic = "t")] pub struct M {{ speed: Speed }}"#
+        )
+    };
+    let cases = cases!();
+    let package = cases.package(MANIFEST);
+    accept(&package, &code("Slow, Fast(u8)")).expect("accepted");
+    let refusal = accept(&package, &code("Slow")).expect_err("refused");
+    assert_says(
+        &refusal,
+        &[
+            "enum OldSpeed {",
+            "(old: OldSpeed) -> Result<Speed, String>",
+        ],
     );
 }

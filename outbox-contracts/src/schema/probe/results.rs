@@ -6,7 +6,7 @@ use super::round_trip::is_scalar;
 use crate::schema::{
     Code, Schema, Subject,
     inventory::{Origin, Samples, Site, can_coincide},
-    normalize::{type_of, values},
+    normalize::{text, type_of, values},
     paths::encloses,
     values::places::{self, Place},
 };
@@ -157,13 +157,19 @@ pub(in crate::schema) fn of_key(site: &mut Site, places: &[Place], subject: &dyn
 }
 
 fn record(site: &mut Site, places: &[Place], run: &dyn Fn(&Place, &Value) -> Option<Value>) {
-    let within = Vec::from_iter(places.iter().filter(|place| {
+    let mut within = Vec::from_iter(places.iter().filter(|place| {
         encloses(&site.field, &place.path)
             && can_coincide(&site.variants, &place.variants)
             && place.is_decoded
-            && !place.schema.contains_key("const")
     }));
-    let has_scalars = within.iter().any(|place| is_scalar(place));
+    let is_tag = |place: &Place| place.schema.contains_key("const");
+    let has_scalars = within
+        .iter()
+        .any(|place| is_scalar(place) && !is_tag(place));
+    // Tags are sampled only for code that would have no other results.
+    if has_scalars || within.iter().any(|place| type_of(&place.schema).is_none()) {
+        within.retain(|place| !is_tag(place));
+    }
     for place in within {
         let json_type = type_of(&place.schema).unwrap_or_default();
         let mut inputs = values(&place.schema).map_or_else(
@@ -214,8 +220,12 @@ fn record(site: &mut Site, places: &[Place], run: &dyn Fn(&Place, &Value) -> Opt
                 .unwrap_or(json_type);
             let variants =
                 String::from_iter(place.variants.values().map(|name| format!("{name}: ")));
+            let kind = place
+                .schema
+                .get("const")
+                .map_or_else(|| format.to_owned(), text);
             site.samples.insert(
-                format!("{variants}{} ({format})", place.path),
+                format!("{variants}{} ({kind})", place.path),
                 Samples { inputs, results },
             );
         }

@@ -72,10 +72,12 @@ impl Place {
     /// Returns the place in a payload that has the optional fields of its object too.
     pub(in crate::schema) fn with_neighbours(&self, places: &[Self]) -> Self {
         let mut whole = self.clone();
-        for other in places
-            .iter()
-            .filter(|other| other.variants == self.variants)
-        {
+        for other in places.iter().filter(|other| {
+            other
+                .variants
+                .iter()
+                .all(|(tag, name)| self.variants.get(tag) == Some(name))
+        }) {
             if let Some((parent, name)) = other.pointer.rsplit_once('/')
                 && self.pointer.starts_with(&format!("{parent}/"))
                 && let Some(value) = other.value()

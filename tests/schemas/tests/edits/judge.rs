@@ -103,7 +103,7 @@ impl Build {
         }
     }
 
-    /// Accepts the message for the first time, and then each edit of it. Prints an [`Outcome`] after the warnings of each.
+    /// Accepts the message for the first time, and then each edit of it. Prints an [`Outcome`] for each.
     pub(crate) fn judge(&self, edits: &[fn() -> Self]) {
         let first = self.accept(&[]);
         let files = Path::new("schemas/t");

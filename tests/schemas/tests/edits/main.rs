@@ -51,7 +51,6 @@ struct Tally {
     check_misses: Vec<String>,
     limits: Vec<String>,
     refusals: Vec<String>,
-    cautions: Vec<String>,
     objections: Vec<String>,
     refused_messages: Vec<String>,
 }
@@ -72,7 +71,6 @@ fn no_harmful_edit_is_called_compatible() {
         }));
         tally.add(seed, &families, &run(&families));
     }
-    let alarms = tally.refusals.len() + tally.cautions.len();
     println!("{}", tally.report());
     assert!(tally.harmful > 0 && tally.harmless > 0);
     assert!(
@@ -80,13 +78,12 @@ fn no_harmful_edit_is_called_compatible() {
         "a harmful edit was called compatible"
     );
     assert!(
-        alarms * 10 <= tally.harmless,
-        "more than one in ten harmless edits was refused or got a caution"
+        tally.refusals.len() * 10 <= tally.harmless,
+        "more than one in ten harmless edits was refused"
     );
 }
 
-/// Returns each outcome, with the warnings that `accept` has printed for it.
-fn run(families: &[Family]) -> Vec<(Outcome, String)> {
+fn run(families: &[Family]) -> Vec<Outcome> {
     let mut code =
         format!("{PRELUDE}#[test] fn all() {{ std::panic::set_hook(Box::new(|_| ()));\n");
     for (old, edits) in families {
@@ -112,18 +109,12 @@ fn run(families: &[Family]) -> Vec<(Outcome, String)> {
         .expect("the program starts");
     let printed = String::from_utf8_lossy(&ran.stderr);
     assert!(ran.status.success(), "{printed}");
-    let mut outcomes = Vec::new();
-    let mut warnings = String::new();
-    for line in printed.lines().filter(|line| !line.starts_with("wrote ")) {
-        match line.strip_prefix("outcome: ") {
-            Some(outcome) => outcomes.push((
-                serde_json::from_str(outcome).expect("an outcome"),
-                std::mem::take(&mut warnings),
-            )),
-            None => warnings += line,
-        }
-    }
+    let outcomes = printed
+        .lines()
+        .filter_map(|line| line.strip_prefix("outcome: "));
     outcomes
+        .map(|outcome| serde_json::from_str(outcome).expect("an outcome"))
+        .collect()
 }
 
 /// The manual's limits: a function may reject any invented value, so a fallback from it does not show that the type can't read itself.
@@ -133,11 +124,11 @@ fn is_beyond_limit(outcome: &Outcome, message: &Message) -> bool {
 }
 
 impl Tally {
-    fn add(&mut self, seed: &str, families: &[Family], outcomes: &[(Outcome, String)]) {
+    fn add(&mut self, seed: &str, families: &[Family], outcomes: &[Outcome]) {
         let mut outcomes = outcomes.iter();
         for (old, edits) in families {
             let before = source::definitions(old);
-            let (first, _) = outcomes.next().expect("an outcome for each message");
+            let first = outcomes.next().expect("an outcome for each message");
             self.messages += 1;
             self.unreadable_messages += usize::from(first.harm.is_some());
             let report = |why| format!("seed {seed}, a new message:\n{before}{why}");
@@ -148,25 +139,15 @@ impl Tally {
                 _ => {}
             }
             for (new, edit) in edits.iter().filter(|_| first.refusal.is_none()) {
-                let (outcome, warnings) = outcomes.next().expect("an outcome for each edit");
+                let outcome = outcomes.next().expect("an outcome for each edit");
                 let after = source::definitions(new);
                 let changed = after.lines().filter(|line| !before.contains(line));
                 let after = Vec::from_iter(changed).join("\n");
-                let is_missed = outcome.refusal.is_none() || outcome.objection.is_none();
-                // The manual lists this as a limit too.
-                if let Some(harm) = &outcome.harm
-                    && is_missed
-                    && (old.hides_denial() || new.hides_denial())
-                {
-                    self.limits.push(format!(
-                        "seed {seed}, {edit}:\n{before}becomes\n{after}\n{harm}"
-                    ));
-                } else if first.harm.is_none() {
+                if first.harm.is_none() {
                     self.count(
                         new,
                         *edit == edit::EDIT_OF_BODY,
                         outcome,
-                        warnings,
                         &format!("seed {seed}, {edit}:\n{before}becomes\n{after}\n"),
                     );
                 }
@@ -174,21 +155,14 @@ impl Tally {
         }
     }
 
-    fn count(
-        &mut self,
-        new: &Message,
-        is_of_body: bool,
-        outcome: &Outcome,
-        warnings: &str,
-        pair: &str,
-    ) {
+    fn count(&mut self, new: &Message, is_of_body: bool, outcome: &Outcome, pair: &str) {
         let report = |why: &str| format!("{pair}{why}");
         if let Some(harm) = &outcome.harm {
             self.harmful += 1;
             self.harmful_steps += usize::from(new.step.is_some());
             self.harmful_bodies += usize::from(is_of_body);
             // The manual says that the schema test can't see a change inside a function. The check has to.
-            let is_missed = outcome.refusal.is_none() && warnings.is_empty() && !is_of_body;
+            let is_missed = outcome.refusal.is_none() && !is_of_body;
             if is_beyond_limit(outcome, new) {
                 let is_missed = is_missed || outcome.objection.is_none();
                 return self.limits.extend(is_missed.then(|| report(harm)));
@@ -208,11 +182,7 @@ impl Tally {
         self.harmless += 1;
         self.objections
             .extend(outcome.objection.as_deref().map(report));
-        match &outcome.refusal {
-            Some(refusal) => self.refusals.push(report(refusal)),
-            None if warnings.is_empty() => {}
-            None => self.cautions.push(report(warnings)),
-        }
+        self.refusals.extend(outcome.refusal.as_deref().map(report));
     }
 
     fn report(&self) -> String {
@@ -226,7 +196,6 @@ impl Tally {
                 "readable, but refused as a new message",
                 &self.refused_messages,
             ),
-            ("harmless, but accepted with a caution", &self.cautions),
             ("harmless, but refused", &self.refusals),
             ("harmful, but beyond the stated limit", &self.limits),
             ("harmful, but safe for the check", &self.check_misses),

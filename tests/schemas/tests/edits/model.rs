@@ -20,9 +20,9 @@ const NAMES: [&str; 10] = [
 pub(crate) const KEYS: [&str; 9] = [
     "String", "String", "String", "u8", "i32", "i64", "Uuid", "Id", "Size",
 ];
-const LEAVES: [&str; 17] = [
-    "String", "String", "String", "bool", "u8", "u32", "u32", "i32", "i64", "u64", "f64", "Uuid",
-    "Time", "Value", "Raw", "Speed", "Money",
+const LEAVES: [&str; 18] = [
+    "String", "String", "String", "bool", "u8", "u32", "u32", "u128", "i32", "i64", "u64", "f64",
+    "Uuid", "Time", "Value", "Raw", "Speed", "Money",
 ];
 
 /// The first type is the message. A type refers only to later ones.
@@ -316,19 +316,6 @@ impl Message {
         self.fields().any(|field| {
             (field.default, field.skip) == (Some(Fill::Function), Some(Skip::IfEmpty))
                 && matches!(field.ty.without_option(), Ty::Named(at) if has_null(&self.types[*at]))
-        })
-    }
-
-    /// Whether a flattened `Option` has a struct with `deny_unknown_fields` and a flattened field, which serde does not support.
-    pub(crate) fn hides_denial(&self) -> bool {
-        self.fields().any(|field| {
-            let inner = field.ty.named().map(|at| &self.types[at]);
-            field.is_flattened
-                && matches!(field.ty, Ty::Option(_))
-                && inner.is_some_and(|ty| {
-                    let mut fields = ty.variants.iter().flat_map(|one| &one.fields);
-                    ty.denies_unknown_fields && fields.any(|field| field.is_flattened)
-                })
         })
     }
 
