@@ -224,10 +224,12 @@ fn has_same_job(a: &Endpoint, b: &Endpoint) -> bool {
     (&a.topic, &a.subscriber, is_source(a)) == (&b.topic, &b.subscriber, is_source(b))
 }
 
-/// Whether these are the same handler, sink or source, as far as both relays have described it.
+/// Whether these are the same handler, forward or source, as far as both relays have described it. A sink is described only by its type,
+/// which unrelated services have in common, so two forwards must also have the same queue.
 fn is_same(a: &Endpoint, b: &Endpoint) -> bool {
     let agree = |a: &Option<String>, b: &Option<String>| a.is_none() || b.is_none() || a == b;
     (a.role, &a.name) == (b.role, &b.name)
+        && (a.role != EndpointRole::Destination || has_same_job(a, b))
         && agree(&a.crate_name, &b.crate_name)
         && agree(&a.fingerprint, &b.fingerprint)
 }

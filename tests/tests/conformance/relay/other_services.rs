@@ -7,7 +7,7 @@ use outbox::{
 };
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
-    recorder::{Task, run_errand, run_task},
+    recorder::{OtherTask, Task, run_errand, run_task},
     relay,
     trace::listened,
     try_relay,
@@ -17,6 +17,7 @@ use outbox_tests::{
 on_every_database! {
     all: [
         a_newcomer_that_would_take_messages_is_refused,
+        forwards_of_other_topics_to_one_type_of_sink_do_not_make_one_service,
         a_handler_replaces_a_forward_and_is_rolled_back,
         a_relay_that_is_still_in_the_register_starts,
     ],
@@ -100,6 +101,21 @@ async fn a_newcomer_that_would_take_messages_is_refused(db: Db) {
             .contains("lab.tsak")
     );
     first.shutdown().await.expect("stops");
+}
+
+async fn forwards_of_other_topics_to_one_type_of_sink_do_not_make_one_service(db: Db) {
+    static SHOP: Router<App> = outbox::router![run_task, OtherTask => Broker];
+    static NEXT_SHOP: Router<App> = outbox::router![Task => Broker, OtherTask => Broker];
+    let shop = running(relay!(db, SHOP, app())).await;
+    assert_refused(try_relay!(db, FORWARDS, app()), r#"handler "run_task""#);
+
+    // A build that keeps one of the forwards is deployed, and rolled back.
+    let next = running(relay!(db, NEXT_SHOP, app())).await;
+    shop.shutdown().await.expect("stops");
+    let shop = running(relay!(db, SHOP, app())).await;
+    for relay in [shop, next] {
+        relay.shutdown().await.expect("stops");
+    }
 }
 
 async fn a_handler_replaces_a_forward_and_is_rolled_back(db: Db) {
