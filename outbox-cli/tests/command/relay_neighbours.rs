@@ -15,7 +15,10 @@ use crate::{
 };
 
 on_every_database! {
-    all: [a_second_destination_needs_a_subscriber_or_a_shared_topic],
+    all: [
+        a_second_destination_needs_a_subscriber_or_a_shared_topic,
+        a_revision_that_names_a_running_destination_is_refused,
+    ],
     sqlite: [
         revisions_of_one_file_start_side_by_side,
         a_killed_relay_restarts_and_reports_the_overlap,
@@ -70,6 +73,25 @@ async fn a_second_destination_needs_a_subscriber_or_a_shared_topic(db: Db) {
         let log = relay.stop().await;
         assert!(!log.contains("shared = true"), "{log}");
     }
+}
+
+async fn a_revision_that_names_a_running_destination_is_refused(db: Db) {
+    let (hooks, received) = hooks().await;
+    let file = |rule: &str| format!("[forward]\n'orders.placed' = {rule}\n{hooks}");
+    let old = Running::start(&db, &file("'http.hooks'"));
+    registered(&db, 1).await;
+    refusal(&db, &file("['http.hooks']"), "`subscriber = false`").await;
+
+    let new = Running::start(&db, &file("[{ to = 'http.hooks', subscriber = false }]"));
+    registered(&db, 2).await;
+    for _ in 0..10 {
+        waiting(&db, "orders.placed", &db.ago(secs(1))).await;
+    }
+    eventually(LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
+    for relay in [old, new] {
+        relay.stop().await;
+    }
+    assert_eq!(topics(&received).len(), 10);
 }
 
 async fn revisions_of_one_file_start_side_by_side(db: Db) {

@@ -60,6 +60,7 @@ pub(in crate::relay) fn setup_of(
         &builder.entries,
         &served,
         builder.name.as_deref(),
+        builder.config.ready_made.as_ref(),
         &outbox.settings().table,
     );
     let unnamed = served.iter().filter(|served| !served.has_name());

@@ -1,12 +1,14 @@
-//! Recognizes a deployed handler that has got a new subscriber name. Its old and its new build then both handle each message.
+//! Recognizes a deployed handler or forward that has got a new subscriber name. Its old and its new build then both handle each message.
 //!
-//! A running relay lists the crate and the function of each handler, which is evidence enough to refuse the start. Nothing records which
-//! service a subscriber without a relay belongs to, and many services forward to the same type of sink, so those cases only get a warning.
+//! A running relay lists the crate and the function of each handler, which is evidence enough to refuse the start. Many services forward
+//! to the same type of sink, so a forward is refused only if something else shows that the relay belongs to this service. Nothing records
+//! which service a subscriber without a relay belongs to, so that case only gets a warning.
 
 use std::collections::BTreeSet;
 
 use super::description::runs_this_program;
 use crate::{
+    relay::builder::ready_made::ReadyMade,
     row::route::Queue,
     store::{Endpoint, EndpointRole, LiveRelay},
 };
@@ -18,12 +20,14 @@ pub(super) struct Named<'a> {
     pub(super) function: &'a str,
     /// `None` for a forward, and for a handler of version 0.1.
     pub(super) crate_name: Option<&'a str>,
+    pub(super) is_forward: bool,
 }
 
 /// What a starting relay knows about itself and the tables.
 pub(super) struct Deploy<'a> {
     pub(super) own: Vec<Named<'a>>,
     pub(super) relay_name: Option<&'a str>,
+    pub(super) ready_made: Option<&'a ReadyMade>,
     /// All subscribers in the database.
     pub(super) listed: BTreeSet<Queue<&'a str>>,
 }
@@ -34,35 +38,48 @@ pub(super) struct Rename<'a> {
 }
 
 impl<'a> Deploy<'a> {
-    /// The handlers that are about to become subscribers.
+    /// The handlers and forwards that are about to become subscribers.
     pub(super) fn new_handlers(&self) -> impl Iterator<Item = Named<'a>> {
         let shared = BTreeSet::from_iter(self.listed.iter().map(|queue| queue.topic));
-        self.own.iter().copied().filter(
-            move |Named {
-                      queue, crate_name, ..
-                  }| {
-                let subscribes = queue.name() != Some("") || shared.contains(queue.topic);
-                crate_name.is_some() && subscribes && !self.listed.contains(queue)
-            },
-        )
+        self.own.iter().copied().filter(move |Named { queue, .. }| {
+            let subscribes = queue.name() != Some("") || shared.contains(queue.topic);
+            subscribes && !self.listed.contains(queue)
+        })
     }
 
     pub(super) fn rename_of_running_handler(&self, relays: &'a [LiveRelay]) -> Option<Rename<'a>> {
-        let mut of_service = relays
-            .iter()
-            .filter(|relay| relay.name() == self.relay_name);
+        let mut of_service = relays.iter().filter(|relay| self.has_same_name(relay));
         of_service.find_map(|relay| {
             self.new_handlers().find_map(|to| {
                 let is_same_code = |it: &Named<'_>| match it.crate_name {
                     Some(_) => it.crate_name == to.crate_name,
+                    None if it.is_forward => self.has_forwards_of(relay),
                     None => runs_this_program(relay),
                 };
-                let mut same =
-                    handlers(relay).filter(|it| it.function == to.function && is_same_code(it));
-                let from = same.find(|it| self.is_abandoned(it.queue, to))?.queue;
+                let from = handlers(relay).find(|it| {
+                    (it.function, it.is_forward) == (to.function, to.is_forward)
+                        && self.is_abandoned(it.queue, to)
+                        && is_same_code(it)
+                })?;
+                let from = from.queue;
                 Some(Rename { from, to })
             })
         })
+    }
+
+    /// Also true if neither relay has a name. The default name of a ready-made relay changes with its file.
+    fn has_same_name(&self, relay: &LiveRelay) -> bool {
+        match self.ready_made.zip(self.relay_name.zip(relay.name())) {
+            Some((ready_made, (own, other))) => (ready_made.are_replicas)(own, other),
+            None => relay.name() == self.relay_name,
+        }
+    }
+
+    /// Whether the forwards of a relay with [the same name](Self::has_same_name) belong to this service. Relays without a name have to run
+    /// the same program, or to have a handler in common.
+    fn has_forwards_of(&self, relay: &LiveRelay) -> bool {
+        let is_ours = |it: Named<'_>| it.crate_name.is_some() && self.own.contains(&it);
+        self.relay_name.is_some() || runs_this_program(relay) || handlers(relay).any(is_ours)
     }
 
     /// Whether this is another subscriber of the same topic, which this relay does not serve.
@@ -124,6 +141,7 @@ fn handlers(relay: &LiveRelay) -> impl Iterator<Item = Named<'_>> {
     endpoints.map(
         |Endpoint {
              topic,
+             role,
              subscriber,
              name,
              crate_name,
@@ -132,17 +150,32 @@ fn handlers(relay: &LiveRelay) -> impl Iterator<Item = Named<'_>> {
             queue: Queue::of_subscriber(topic, subscriber.as_deref().unwrap_or_default()),
             function: name,
             crate_name: crate_name.as_deref(),
+            is_forward: *role == EndpointRole::Destination,
         },
     )
 }
 
 impl Rename<'_> {
-    pub(super) fn refusal(&self, command: &str) -> String {
+    pub(super) fn refusal(&self, command: &str, is_ready_made: bool) -> String {
         let ([old, new], transfer) = (self.names(), self.transfer(command));
+        let (keep, separate) = match is_ready_made {
+            true => {
+                let name = self.from.name().filter(|name| !name.is_empty());
+                let name = name.map_or("false".to_owned(), |name| format!("{name:?}"));
+                (
+                    format!("keep the destination's name with `subscriber = {name}`"),
+                    "`name` in [relay]",
+                )
+            }
+            false => (
+                format!("keep the {}'s name", self.kind()),
+                "the builder's `name(..)`",
+            ),
+        };
         format!(
-            "`{}` would subscribe to `{}` as {new}, but a running relay has it as {old}, so each message would be handled twice; keep \
-             the handler's name, or rename it: stop the relays of the other build (one that was killed counts for 30 s), start this one, \
-             and run {transfer}; if this is a separate service, give its relay a name of its own with the builder's `name(..)`",
+            "`{}` would subscribe to `{}` as {new}, but a running relay has it as {old}, so each message would be handled twice; \
+             {keep}, or rename it: stop the relays of the other build (one that was killed counts for 30 s), start this one, \
+             and run {transfer}; if this is a separate service, give its relay a name of its own with {separate}",
             self.to.function, self.from.topic
         )
     }
@@ -156,9 +189,16 @@ impl Rename<'_> {
         )
     }
 
+    fn kind(&self) -> &'static str {
+        match self.to.is_forward {
+            true => "forward",
+            false => "handler",
+        }
+    }
+
     fn names(&self) -> [String; 2] {
         [self.from, self.to.queue].map(|queue| match queue.name() {
-            Some("") => "the handler without a name".to_owned(),
+            Some("") => format!("the {} without a name", self.kind()),
             name => format!("the subscriber `{}`", name.unwrap_or_default()),
         })
     }

@@ -17,8 +17,11 @@ use super::{
 };
 use crate::{
     Error,
-    relay::connection::{Connection, with_session},
-    router::{AnyEntry, forwards::kept},
+    relay::{
+        builder::ready_made::ReadyMade,
+        connection::{Connection, with_session},
+    },
+    router::{AnyEntry, Callee, Work, forwards::kept},
     row::{
         lane::Order,
         route::{Queue, Route},
@@ -45,6 +48,7 @@ pub(crate) struct Subscribed {
     command: String,
     /// The relay's name, which all builds of a service share.
     relay_name: Option<String>,
+    ready_made: Option<ReadyMade>,
     /// The relay's topics that the database records as members of an order group, each with the group's name.
     grouped: OnceLock<BTreeMap<&'static str, &'static str>>,
 }
@@ -58,6 +62,7 @@ struct Handler {
     function: &'static str,
     /// `None` for a forward.
     crate_name: Option<&'static str>,
+    is_forward: bool,
     all_have_names: bool,
     is_ordered: bool,
     /// The order group of the message type, which is empty if it has none. `None` for a forward without a type, which follows the
@@ -75,6 +80,7 @@ impl Subscribed {
         entries: &[AnyEntry],
         served: &[Served],
         relay_name: Option<&str>,
+        ready_made: Option<&ReadyMade>,
         table: &Table,
     ) -> Self {
         let mut named = Vec::new();
@@ -92,6 +98,7 @@ impl Subscribed {
             name: entry.info.subscriber.unwrap_or_default(),
             function: entry.info.name.rsplit(" => ").next().unwrap_or_default(),
             crate_name: entry.crate_name,
+            is_forward: matches!(entry.work, Work::Many(Callee::Sink(_))),
             all_have_names: entry.info.all_have_names,
             is_ordered: entry.info.order != Order::None,
             group: entry.info.is_typed().then_some(entry.info.lineage.group),
@@ -109,6 +116,7 @@ impl Subscribed {
             handlers,
             command: table.command(),
             relay_name: relay_name.map(str::to_owned),
+            ready_made: ready_made.cloned(),
             grouped: OnceLock::new(),
         };
         subscribed.expect_own_subscribers();
@@ -383,7 +391,7 @@ impl Subscribed {
         Ok(())
     }
 
-    /// Fails if one of the relay's handlers would subscribe although it is running under another name.
+    /// Fails if one of the relay's handlers or forwards would subscribe although it is running under another name.
     pub(crate) async fn check_names(&self, connection: &mut Connection) -> Result<(), Error> {
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
@@ -394,7 +402,8 @@ impl Subscribed {
         let relays = with_session!(connection, "listing relays", |session| session
             .live_relays())?;
         let rename = deploy.rename_of_running_handler(&relays);
-        rename.map_or(Ok(()), |it| Err(Error::config(it.refusal(&self.command))))
+        let refusal = rename.map(|it| it.refusal(&self.command, self.ready_made.is_some()));
+        refusal.map_or(Ok(()), |it| Err(Error::config(it)))
     }
 
     fn deploy<'a>(&'a self, listed: &'a [store::Subscribed]) -> Deploy<'a> {
@@ -402,10 +411,12 @@ impl Subscribed {
             queue: Queue::of_subscriber(it.topic, it.name),
             function: it.function,
             crate_name: it.crate_name,
+            is_forward: it.is_forward,
         });
         Deploy {
             own: own.collect(),
             relay_name: self.relay_name.as_deref(),
+            ready_made: self.ready_made.as_ref(),
             listed: listed.iter().map(|it| it.queue()).collect(),
         }
     }

@@ -1,11 +1,11 @@
 //! A deployed topic gets a second handler: two builds run side by side, and the deploy is rolled back.
 
-use outbox::{Delivery, HandlerError, Router, State};
+use outbox::{Delivery, HandlerError, Relay, Router, State};
 use outbox_tests::{
     Db, Recorder,
     broker::Broker,
     each, eventually, on_every_database,
-    recorder::{TASKS, Task},
+    recorder::{OtherTask, TASKS, Task},
     relay,
     trace::listened,
     try_relay,
@@ -20,7 +20,10 @@ on_every_database![
     a_rollback_starts_until_its_name_has_been_transferred,
     a_function_of_the_same_name_in_another_crate_starts,
     a_service_with_a_name_of_its_own_starts,
-    a_forward_to_the_same_type_of_sink_starts,
+    a_new_name_for_a_running_forward_is_refused_before_it_subscribes,
+    a_new_name_for_a_forward_is_refused_whatever_the_build_id,
+    a_second_forward_is_deployed_and_rolled_back,
+    a_forward_of_another_service_to_the_same_type_of_sink_starts,
     a_rename_in_the_steps_of_the_manual_sends_each_mail_once,
     a_subscriber_of_another_service_causes_no_warning,
 ];
@@ -150,15 +153,87 @@ async fn a_service_with_a_name_of_its_own_starts(db: Db) {
     first.shutdown().await.expect("stops");
 }
 
+static FORWARD: Router<Broker> = outbox::router![Task => Broker];
 static TO_LEDGER: Router<Broker> = outbox::router![Task => Broker(subscriber = "ledger")];
 static TO_ARCHIVE: Router<Broker> = outbox::router![Task => Broker(subscriber = "archive")];
 
-async fn a_forward_to_the_same_type_of_sink_starts(db: Db) {
-    let first = relay!(db, TO_LEDGER, Broker::willing(1)).spawn();
+#[track_caller]
+fn assert_refused_as_rename(built: Result<Relay<Broker>, outbox::Error>, transfer: &str) {
+    let error = built.map(drop).expect_err("is refused");
+    let text = error.to_string();
+    assert!(error.is_config(), "{text}");
+    for advice in [transfer, "keep the forward's name", "`name(..)`"] {
+        assert!(text.contains(advice), "{text}");
+    }
+}
+
+async fn a_new_name_for_a_running_forward_is_refused_before_it_subscribes(db: Db) {
+    let broker = Broker::willing(1);
+    let old = relay!(db, FORWARD, broker).spawn();
     registered(&db).await;
-    drop(relay!(db, TO_ARCHIVE, Broker::willing(1)));
-    assert_eq!(subscribers(&db).await.len(), 2);
+    assert_refused_as_rename(try_relay!(db, TO_LEDGER, broker), "lab.task@ --to=ledger");
+    assert_eq!(subscribers(&db).await, [""; 0]);
+    old.shutdown().await.expect("stops");
+
+    // These are the steps that the error lists.
+    let new = relay!(db, TO_LEDGER, broker).spawn();
+    registered(&db).await;
+    each!(db, pool => db.outbox().transfer(pool, "lab.task@", "ledger").await).expect("transfers");
+    drop(relay!(db, TO_LEDGER, broker));
+    sign_ups(&db, "none").await;
+    assert_refused_as_rename(try_relay!(db, FORWARD, broker), "lab.task@ledger --to=`");
+    new.shutdown().await.expect("stops");
+    assert_eq!(broker.sent().len(), 3);
+}
+
+/// A build id of the application's own does not name the program, so a common name or handler has to identify the service.
+async fn a_new_name_for_a_forward_is_refused_whatever_the_build_id(db: Db) {
+    static OLD: Router<Broker> = outbox::router![tidy, ..FORWARD];
+    static NEW: Router<Broker> = outbox::router![tidy, ..TO_LEDGER];
+
+    #[outbox::handler]
+    async fn tidy(_: OtherTask) {}
+
+    let (broker, transfer) = (Broker::willing(1), "lab.task@ --to=ledger");
+    let old = relay!(db, OLD, broker; build_id("1")).spawn();
+    registered(&db).await;
+    assert_refused_as_rename(try_relay!(db, NEW, broker; build_id("2")), transfer);
+    old.shutdown().await.expect("stops");
+
+    let old = relay!(db, FORWARD, broker; build_id("1"), name("shop")).spawn();
+    registered(&db).await;
+    let new = try_relay!(db, TO_LEDGER, broker; build_id("2"), name("shop"));
+    assert_refused_as_rename(new, transfer);
+    old.shutdown().await.expect("stops");
+}
+
+async fn a_second_forward_is_deployed_and_rolled_back(db: Db) {
+    static BOTH: Router<Broker> = outbox::router![..FORWARD, ..TO_ARCHIVE];
+    let broker = Broker::willing(1);
+    let old = relay!(db, FORWARD, broker).spawn();
+    registered(&db).await;
+    let new = relay!(db, BOTH, broker).spawn();
+    old.shutdown().await.expect("stops");
+    sign_ups(&db, "none").await;
+    registered(&db).await;
+    let old = relay!(db, FORWARD, broker).spawn();
+    new.shutdown().await.expect("stops");
+    sign_ups(&db, "archive").await;
+    old.shutdown().await.expect("stops");
+    assert_eq!(broker.sent().len(), 9);
+}
+
+async fn a_forward_of_another_service_to_the_same_type_of_sink_starts(db: Db) {
+    let broker = Broker::willing(1);
+    // This is the default build id of another program.
+    let first = relay!(db, FORWARD, broker; build_id("shop with outbox 0.1.5")).spawn();
+    registered(&db).await;
+    let second = relay!(db, TO_LEDGER, broker).spawn();
     first.shutdown().await.expect("stops");
+    registered(&db).await;
+    drop(relay!(db, TO_ARCHIVE, broker; name("archive")));
+    assert_eq!(subscribers(&db).await.len(), 3);
+    second.shutdown().await.expect("stops");
 }
 
 async fn a_rename_in_the_steps_of_the_manual_sends_each_mail_once(db: Db) {
