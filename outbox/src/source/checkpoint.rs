@@ -23,6 +23,27 @@ struct State {
     text: String,
     records: u64,
     expected: u64,
+    /// The relay has yet to store this.
+    beginning: Option<Beginning>,
+}
+
+/// Where a reader has begun without a stored place.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Beginning {
+    parts: BTreeMap<String, String>,
+    position: Option<String>,
+}
+
+impl Beginning {
+    /// Returns the stored text with what it lacks, or `None` to keep it. Another reader may have stored records meanwhile.
+    pub(crate) fn added_to(&self, stored: Option<&str>) -> Option<String> {
+        if self.parts.is_empty() {
+            return self.position.clone().filter(|_| stored.is_none());
+        }
+        let mut all = BTreeMap::from_iter(self.parts.iter().map(|(a, b)| (&**a, &**b)));
+        all.extend(parts(stored.unwrap_or_default()));
+        Some(Checkpoint::merged(None, &all))
+    }
 }
 
 impl Checkpoint {
@@ -33,6 +54,25 @@ impl Checkpoint {
         let state = self.state();
         let (_, value) = parts(&state.text).find(|(own, _)| *own == part)?;
         Some(value.to_owned())
+    }
+
+    /// Reports where the reader begins in this part of the source. Call it in [`open`](super::Source::open). Unless the part has a
+    /// value, the relay stores this one before the first [`read`](super::Reader::read), so that a backup from before the first record
+    /// has a checkpoint too. The limits of [`Record::checkpoint`](super::Record::checkpoint) apply.
+    pub fn begin_at(&self, part: impl Into<String>, value: impl Into<String>) {
+        let (part, value) = (part.into(), value.into());
+        if Self::can_hold(&part, &value) && self.get(&part).is_none() {
+            let mut state = self.state();
+            let beginning = state.beginning.get_or_insert_default();
+            beginning.parts.insert(part, value);
+        }
+    }
+
+    /// Like [`begin_at`](Self::begin_at), for an exclusive source that has no parts, and has got no [`position`](super::Start::position).
+    /// The next reader gets this one, unless a record was stored meanwhile. A position with a NUL is ignored.
+    pub fn begin_at_position(&self, position: impl Into<String>) {
+        let position = Some(position.into()).filter(|it| !it.contains('\0'));
+        self.state().beginning.get_or_insert_default().position = position;
     }
 
     /// How many records all relays have read from the source. Only a loss of the database's commits lowers this number.
@@ -58,6 +98,18 @@ impl Checkpoint {
         let mut state = self.state();
         state.text = text.unwrap_or_default();
         state.records = records;
+    }
+
+    pub(crate) fn beginning(&self) -> Option<Beginning> {
+        self.state().beginning.clone()
+    }
+
+    pub(crate) fn beginning_stored(&self) {
+        self.state().beginning = None;
+    }
+
+    pub(super) fn can_hold(part: &str, value: &str) -> bool {
+        !part.contains(['\n', '\0']) && !value.contains(['\n', '\0', '/'])
     }
 
     /// Returns the stored text with these parts added or replaced.

@@ -152,7 +152,7 @@ impl Record {
     /// this record. Other parts keep their values. The part is ignored if it has a line break or NUL, or if its value has those or a `/`.
     pub fn checkpoint(mut self, part: impl Into<String>, value: impl Into<String>) -> Self {
         let (part, value) = (part.into(), value.into());
-        if !part.contains(['\n', '\0']) && !value.contains(['\n', '\0', '/']) {
+        if super::Checkpoint::can_hold(&part, &value) {
             self.checkpoint.push((part, value));
         }
         self

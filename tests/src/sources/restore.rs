@@ -2,7 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use outbox::{Delivery, relay::RelayHandle, sink::Sink, source::Source};
+use outbox::{
+    Delivery,
+    relay::{RelayHandle, SourceState},
+    sink::Sink,
+    source::Source,
+};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{AnySink, AnySource, RECEIVES_CHANGES, SENDS_CHANGES, Service};
@@ -10,7 +15,7 @@ use crate::{
     Db,
     accounts::change,
     forwarding::{forwarded, unavailable},
-    wait::LONG,
+    wait::{LONG, eventually},
 };
 
 /// A sender and a receiver of the numbered changes of one account, on the topic `lab.account`.
@@ -56,6 +61,15 @@ impl Pair {
         for receiver in &self.receivers {
             unavailable(receiver, why).await;
         }
+    }
+
+    /// Waits until a replica has read from the broker.
+    pub async fn reads(&self) {
+        let states = async || Vec::from_iter(self.receivers.iter().map(|it| it.sources()[0].state));
+        eventually(LONG, states, |states| {
+            states.contains(&SourceState::Reading)
+        })
+        .await;
     }
 
     /// Stops all replicas of the receiver.
@@ -106,6 +120,28 @@ impl Pair {
     /// Deletes the ids of the received records.
     pub async fn forget_ids(&self) {
         self.to.execute("DELETE FROM outbox_received").await;
+    }
+
+    /// Like [`follows_restores`](Self::follows_restores), with backups from before the source has stored a record: first as a new source,
+    /// and then with a cleared position, which is like taking over the group of another program.
+    pub async fn follows_restores_of_its_start(&mut self, acknowledged: impl AsyncFn(u32)) {
+        for numbers in [1..=2, 3..=4] {
+            self.start().await;
+            self.start().await;
+            self.reads().await;
+            self.back_up().await;
+            self.pass(numbers.clone()).await;
+            acknowledged(*numbers.end()).await;
+            self.stop().await;
+            self.restore().await;
+            self.start().await;
+            self.handles(numbers.clone()).await;
+            acknowledged(*numbers.end()).await;
+            self.stop().await;
+            let clear = "UPDATE outbox_sources SET position = NULL";
+            self.to.execute(clear).await;
+        }
+        assert_eq!(self.to.scalar("SELECT gaps FROM outbox_sources").await, 0);
     }
 
     /// Checks that the source reads exactly what a restored database lacks, whether or not its relays were stopped for the restore.

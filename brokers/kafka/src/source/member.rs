@@ -72,7 +72,10 @@ impl Member {
             .map_err(InvalidConfig::from)?;
         let commits = match restore::history(&checkpoint) {
             Some(_) => observer.all_commits()?,
-            None => Commits::new(),
+            None => {
+                restore::begin(&observer, &checkpoint);
+                Commits::new()
+            }
         };
         Ok(Self {
             consumer,

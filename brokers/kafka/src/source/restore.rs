@@ -5,7 +5,7 @@
 //! that the database had stored by then, and only a restore can make the database's own number lower than that.
 //!
 //! The number means something only for the database that counted it. The checkpoint therefore also names its history, which begins with
-//! the first stored record. A commit of another history, of an operator's tool or of an older release is trusted.
+//! the first reader. A commit of another history, of an operator's tool or of an older release is trusted.
 //!
 //! A new reader fetches the commits first, and compares them after the relay has read the database again. In the other order, the progress
 //! of other members would look like a restore. Kafka lets a client that is no member commit only while the group is empty, so a reader
@@ -64,6 +64,21 @@ pub(super) fn marked_records(
     records.parse().ok().filter(|_| Some(own) == history)
 }
 
+fn new_history() -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    now.as_nanos().to_string()
+}
+
+/// Begins a history at the group's commits. If Kafka cannot report those yet, [`complete`] does it with the first record.
+pub(super) fn begin(observer: &Observer, checkpoint: &Checkpoint) {
+    if let Ok(commits) = observer.all_commits() {
+        checkpoint.begin_at(HISTORY, new_history());
+        for ((topic, number), commit) in commits {
+            checkpoint.begin_at(part(&topic, number), commit.offset.to_string());
+        }
+    }
+}
+
 /// Adds the missing parts of the checkpoint to a reader's first record. A partition that has delivered nothing yet needs an offset too,
 /// for the records that it gets after a backup.
 pub(super) fn complete(
@@ -72,8 +87,7 @@ pub(super) fn complete(
     checkpoint: &Checkpoint,
 ) -> Result<Record, SourceError> {
     if history(checkpoint).is_none() {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        record = record.checkpoint(HISTORY, now.as_nanos().to_string());
+        record = record.checkpoint(HISTORY, new_history());
     }
     for ((topic, number), commit) in observer.all_commits()? {
         let part = part(&topic, number);

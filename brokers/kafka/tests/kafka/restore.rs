@@ -94,6 +94,36 @@ async fn a_restored_database_gets_exactly_the_records_that_it_lacks_once_the_gro
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_from_before_the_first_record_gets_the_records_that_it_lacks() {
+    let (_brokers, mut topic) = mocked(2);
+    let mut pair = Pair::new(topic.sink(), topic.source(options())).await;
+    // In the second round, the source takes over a group that has commits.
+    for number in [1, 2] {
+        pair.start().await;
+        pair.start().await;
+        pair.reads().await;
+        pair.back_up().await;
+        for partition in [0, 1] {
+            send_to(&topic, partition, number).await;
+            pair.handles(number..=number).await;
+        }
+        committed(&topic, 2 * number).await;
+        pair.stop().await;
+        pair.restore().await;
+        empty_group(&mut topic, &mut pair, &format!("restored-{number}"));
+        pair.start().await;
+        for _ in 0..2 {
+            pair.handles(number..=number).await;
+        }
+        committed(&topic, 2 * number).await;
+        pair.stop().await;
+        let clear = "UPDATE outbox_sources SET position = NULL";
+        pair.to.execute(clear).await;
+        empty_group(&mut topic, &mut pair, &format!("cleared-{number}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_source_whose_position_is_cleared_trusts_its_group() {
     let (_brokers, mut topic) = mocked(2);
     let mut pair = past_a_backup(&topic).await;

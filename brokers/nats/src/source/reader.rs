@@ -71,6 +71,10 @@ impl NatsReader {
             caught_up_at: start.caught_up_at,
         };
         reader.sync().await?;
+        if reader.position.is_none() {
+            let first = reader.source.position_at(reader.returned).await?;
+            start.checkpoint.begin_at_position(first.to_string());
+        }
         Ok(reader)
     }
 

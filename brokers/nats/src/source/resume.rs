@@ -27,6 +27,21 @@ impl NatsSource {
         })
     }
 
+    /// The position of a reader that begins after this sequence number. If the message is deleted, the position gets the time of the
+    /// stream's last message, which [`has`](Self::has) accepts.
+    pub(super) async fn position_at(&self, sequence: u64) -> Result<Position, SourceError> {
+        if sequence == 0 {
+            return Ok(Position::START);
+        }
+        Ok(match self.message_at(sequence).await? {
+            Some(message) => Position::of(&message),
+            None => Position {
+                sequence,
+                nanos: record::nanos(self.stream_info().await?.state.last_timestamp),
+            },
+        })
+    }
+
     /// Finds the last message that the database has, in a stream that has lost the stored position.
     ///
     /// A stream that loses its newest messages uses their sequence numbers again, but at later times. So a message is stored if neither its

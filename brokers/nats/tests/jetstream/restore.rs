@@ -34,6 +34,47 @@ async fn a_restored_database_gets_exactly_the_messages_that_it_lacks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server; run scripts/test"]
+async fn a_backup_from_before_the_first_message_gets_the_messages_that_it_lacks() {
+    let (_server, sink, context) = Server::with_stream().await;
+    let source = NatsSource::new("tasks", context.client(), "TASKS", "billing");
+    let mut pair = Pair::new(sink, source).await;
+    pair.follows_restores_of_its_start(async |count| acknowledged(&context, count).await)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_source_that_began_after_a_deleted_message_restarts_without_a_gap_or_a_repeat() {
+    let (_server, sink, context) = Server::with_stream().await;
+    let stream = context.get_stream("TASKS").await.expect("exists");
+    let source = NatsSource::new("tasks", context.client(), "TASKS", "billing");
+    let mut pair = Pair::new(sink, source).await;
+    pair.start().await;
+    pair.pass(1..=3).await;
+    // The first round leaves a hole in the stream, and the second one empties it.
+    for last in [3, 4] {
+        acknowledged(&context, last).await;
+        pair.stop().await;
+        if last == 3 {
+            stream.delete_message(3).await.expect("deletes");
+        } else {
+            stream.purge().await.expect("purges");
+        }
+        let clear = "UPDATE outbox_sources SET position = NULL";
+        pair.to.execute(clear).await;
+        pair.forget_ids().await;
+        pair.start().await;
+        pair.reads().await;
+        pair.stop().await;
+        pair.send(last + 1..=last + 1).await;
+        pair.start().await;
+        pair.handles(last + 1..=last + 1).await;
+    }
+    assert_eq!(pair.to.scalar("SELECT gaps FROM outbox_sources").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_stream_that_loses_its_newest_message_repeats_no_older_one() {
     let (mut server, sink, context) = Server::with_stream().await;
     let source = NatsSource::new("tasks", context.client(), "TASKS", "billing");

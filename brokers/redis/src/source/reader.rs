@@ -84,7 +84,10 @@ impl RedisReader {
             is_opening: true,
         };
         for index in 0..reader.streams.len() {
-            reader.streams[index].after = reader.page(index, 0, 0).await?.from;
+            let from = reader.page(index, 0, 0).await?.from;
+            // A stream that has delivered nothing yet needs a checkpoint too, for the entries that it gets after a backup.
+            checkpoint.begin_at(&reader.streams[index].key, &from);
+            reader.streams[index].after = from;
         }
         reader.is_opening = false;
         Ok(reader)
@@ -167,7 +170,7 @@ impl Reader for RedisReader {
         let ready = self.wait().await?;
         // A stream with a large backlog must not starve the others.
         self.streams.rotate_left(1);
-        // A stream that has delivered nothing yet needs a checkpoint too, for the entries that it gets after a backup.
+        // The checkpoint also follows the streams that have no entry in this batch.
         let starts = Vec::from_iter(
             self.streams
                 .iter()

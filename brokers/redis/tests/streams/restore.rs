@@ -44,6 +44,15 @@ async fn a_restored_database_gets_exactly_the_entries_that_it_lacks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server; run scripts/test"]
+async fn a_backup_from_before_the_first_entry_gets_the_entries_that_it_lacks() {
+    let server = Server::new().await;
+    let mut pair = pair(&server).await;
+    pair.follows_restores_of_its_start(async |_| acknowledged(&server, "lab.account").await)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
 async fn a_lost_group_repeats_nothing_and_a_cleared_position_skips_a_backlog() {
     let server = Server::new().await;
     let mut pair = pair(&server).await;

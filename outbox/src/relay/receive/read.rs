@@ -262,6 +262,7 @@ impl<'r, 't> Reading<'r, 't> {
             .setup
             .check_tables(&mut self.writer.connection)
             .await?;
+        self.writer.store_beginning().await?;
         if self.writer.route_unrouted().await? > 0 {
             self.counted = None;
             self.wake.look();

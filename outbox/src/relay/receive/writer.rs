@@ -135,6 +135,34 @@ impl<'t> Writer<'t> {
         Ok(())
     }
 
+    /// Stores the place at which the reader has begun, if it has reported one.
+    pub(super) async fn store_beginning(&mut self) -> Result<(), Failure> {
+        let Some(beginning) = self.checkpoint.beginning() else {
+            return Ok(());
+        };
+        let batch = ReceivedBatch {
+            source: self.name(),
+            seal: None,
+            holder: self.holder,
+            position: &|stored| beginning.added_to(stored),
+            expected: self.checkpoint.expected(),
+            records: 0,
+            rows: Vec::new(),
+            unrouted: None,
+            routing: self.routing,
+            replaces: Vec::new(),
+        };
+        let stored = with_session!(self.connection, "storing a source's position", |session| {
+            session.store_received(&batch)
+        })?;
+        let Stored::Committed { source, .. } = stored else {
+            return Err(Failure::Fenced);
+        };
+        self.checkpoint.update(source.position, source.records);
+        self.checkpoint.beginning_stored();
+        Ok(())
+    }
+
     /// Stores records from the broker. After a failure, `pending` holds those that may not be stored.
     pub(in crate::relay) async fn store(&mut self, pending: &mut Pending) -> Result<(), Failure> {
         while !Box::pin(self.write(pending)).await? {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use outbox::source::{Gap, Options, Reader, Record, Source, SourceError, Start};
+use outbox::source::{Checkpoint, Gap, Options, Reader, Record, Source, SourceError, Start};
 use outbox_tests::{
     Gate,
     wait::{LONG, eventually, millis},
@@ -21,6 +21,8 @@ pub(super) struct State {
     pub(super) acknowledged: usize,
     /// The stored position that each reader was given.
     pub(super) opened: Vec<Option<String>>,
+    /// Each reader calls this when it is opened.
+    pub(super) on_open: Option<fn(&Checkpoint)>,
     pub(super) closed: usize,
     pub(super) kept_alive: usize,
     pub(super) lags_reported: usize,
@@ -103,6 +105,9 @@ impl Source for Log {
         let mut state = self.state();
         if state.is_down {
             return Err("the log is down".into());
+        }
+        if let Some(on_open) = state.on_open {
+            on_open(&start.checkpoint);
         }
         state.opened.push(start.position);
         Ok(Cursor {

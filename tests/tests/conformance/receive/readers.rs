@@ -2,7 +2,7 @@
 
 use outbox::{
     relay::{Health, SourceState},
-    source::{Options, Record},
+    source::{Checkpoint, Options, Record},
 };
 use outbox_tests::{
     Db, Gate, on_every_database,
@@ -24,6 +24,8 @@ on_every_database! {
         a_relay_starts_without_its_broker_and_survives_a_panic,
         a_batch_that_is_stored_after_a_rebalance_changes_nothing,
         an_idle_reader_renews_its_lease,
+        the_first_position_is_stored_before_any_record,
+        a_reader_adds_only_the_parts_that_the_checkpoint_lacks,
         a_copy_in_another_environment_reads_nothing,
     ],
     direct: [
@@ -94,6 +96,37 @@ async fn an_idle_reader_renews_its_lease(db: Db) {
     eventually(LONG, || db.scalar(&held_until), |later| *later > first).await;
     assert_eq!(log.state().closed, 0);
     relay.shutdown().await.expect("stops");
+}
+
+/// Runs a relay until its reader has read, and checks the position that is stored then.
+async fn assert_position(db: &Db, log: &Log, on_open: fn(&Checkpoint), expected: &str) {
+    log.state().on_open = Some(on_open);
+    let relay = App::new(log).spawn(db, &EARLIER).await;
+    status(&relay, |status| status.state == SourceState::Reading).await;
+    relay.shutdown().await.expect("stops");
+    let matching = format!("SELECT count(*) FROM outbox_sources WHERE position = '{expected}'");
+    assert_eq!(db.scalar(&matching).await, 1, "{expected}");
+}
+
+async fn the_first_position_is_stored_before_any_record(db: Db) {
+    let log = Log::new("log").exclusive();
+    assert_position(&db, &log, |it| it.begin_at_position("first"), "first").await;
+    assert_position(&db, &log, |it| it.begin_at_position("later"), "first").await;
+    assert_eq!(log.state().opened, [None, Some("first".to_owned())]);
+    assert_eq!(db.scalar("SELECT records FROM outbox_sources").await, 0);
+    log.append([task("a")]);
+    assert_position(&db, &log, |it| it.begin_at_position("later"), "0").await;
+}
+
+async fn a_reader_adds_only_the_parts_that_the_checkpoint_lacks(db: Db) {
+    let log = Log::new("log");
+    assert_position(&db, &log, |it| it.begin_at("a", "1"), "a/1").await;
+    let more = |checkpoint: &Checkpoint| {
+        checkpoint.begin_at("a", "2");
+        checkpoint.begin_at("b", "3");
+        checkpoint.begin_at("c", "in/valid");
+    };
+    assert_position(&db, &log, more, "a/1\nb/3").await;
 }
 
 async fn a_copy_in_another_environment_reads_nothing(db: Db) {
