@@ -70,7 +70,7 @@ pub(crate) struct Retry {
 const CRASHES_IN_ORDER: u32 = 3;
 
 /// The first attempts of a message, which take about four minutes by default. Only these may cost other messages something: repeated
-/// crashes, moves of a lane, or a wait of a key that has asked not to be blocked. The later ones only wait for the end of a long outage.
+/// crashes, frequent moves of a lane, or a wait of a key that has asked not to be blocked. The later ones wait for the end of a long outage.
 pub(crate) const EARLY_ATTEMPTS: u32 = 10;
 
 /// What a relay does with a message whose earlier claims ended without a settle.

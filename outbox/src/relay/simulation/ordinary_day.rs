@@ -303,14 +303,73 @@ fn a_key_leaves_the_one_replica_on_which_it_is_still_unavailable() {
     }
 }
 
+/// After an outage of some keys on both replicas, only one replica recovers. Both succeed with other messages, and both remember the
+/// keys' failures.
 #[test]
-fn a_bad_message_moves_its_lane_only_during_its_first_ten_attempts() {
+fn a_key_leaves_the_one_replica_on_which_it_still_fails_after_its_tenth_attempt() {
+    for broken in [1, 2] {
+        RANDOM.set(Some(first_seed()));
+        let mut fleet = Fleet::new(Settings::usual(vec![ORDERED], one_in(2)), 2);
+        fleet.wait(millis(15_000));
+        let keys =
+            ["a", "b", "c"].map(|key| fleet.publish(ORDERED, key, Kind::Bad, Duration::ZERO));
+        while keys
+            .iter()
+            .any(|it| locked(&fleet.checker).callers(*it).len() < 10)
+        {
+            trickle(&mut fleet, millis(1_000), Kind::NeedsNoWork);
+        }
+        for number in keys {
+            locked(&fleet.checker).messages[number].kind = Kind::Healthy;
+        }
+        locked(&fleet.checker)
+            .defects
+            .insert(broken, Defect::Errors);
+        // This is too short for the messages to use up their attempts.
+        trickle(&mut fleet, millis(45_000), Kind::NeedsNoWork);
+        let checker = locked(&fleet.checker);
+        assert!(
+            checker.waiting().all(|(number, _)| !keys.contains(&number)),
+            "replica {broken}"
+        );
+    }
+}
+
+/// A hundred keys fail on every replica for 50 minutes, which covers the first offer after the tenth attempt.
+#[test]
+fn late_attempts_of_bad_messages_delay_no_other_key() {
+    RANDOM.set(Some(first_seed()));
+    let mut fleet = fleet(&[ORDERED], 2, true);
+    for number in 0..100 {
+        fleet.publish(ORDERED, &format!("bad-{number}"), Kind::Bad, Duration::ZERO);
+        trickle(&mut fleet, millis(1_000), Kind::Healthy);
+    }
+    trickle(&mut fleet, millis(600_000), Kind::Healthy);
+    let early = locked(&fleet.checker).messages.len();
+    locked(&fleet.table).lane_moves = 0;
+    trickle(&mut fleet, millis(2_400_000), Kind::Healthy);
+    let moves = locked(&fleet.table).lane_moves;
+    let checker = locked(&fleet.checker);
+    let later = checker
+        .delays
+        .iter()
+        .filter(|((number, _), _)| *number >= early);
+    let longest = later.map(|(_, wait)| *wait).max();
+    // Each offer is followed by the move of another lane, which evens the numbers out.
+    assert!(
+        moves <= 250 && longest <= Some(LATE),
+        "{moves}, {longest:?}"
+    );
+}
+
+#[test]
+fn a_bad_message_moves_its_lane_at_most_five_times_after_its_tenth_attempt() {
     for has_traffic in [true, false] {
         RANDOM.set(Some(first_seed()));
         let mut fleet = Fleet::new(Settings::usual(vec![ORDERED], true), 2);
         fleet.wait(millis(15_000));
         let bad = fleet.publish(ORDERED, "bad", Kind::Bad, Duration::ZERO);
-        let moves = [12, 60].map(|attempts| {
+        let moves = [10, 60].map(|attempts| {
             while locked(&fleet.checker).callers(bad).len() < attempts {
                 match has_traffic {
                     true => trickle(&mut fleet, millis(1_000), Kind::Healthy),
@@ -322,6 +381,6 @@ fn a_bad_message_moves_its_lane_only_during_its_first_ten_attempts() {
             let callers = locked(&fleet.checker).callers(bad);
             callers.windows(2).filter(|pair| pair[0] != pair[1]).count()
         });
-        assert!(moves[0] > 0 && moves[1] == moves[0], "{moves:?}");
+        assert!(moves[0] > 0 && moves[1] <= moves[0] + 5, "{moves:?}");
     }
 }

@@ -1,6 +1,10 @@
 //! Replicas whose handlers fail while those of their peers work. Unless a test says otherwise, all settings are the defaults.
 
-use std::{collections::BTreeMap, sync::OnceLock, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::SystemTime,
+};
 
 use outbox::{
     HandlerError, Relay,
@@ -23,6 +27,7 @@ on_every_database! {
         one_broken_replica_of_two_harms_none_of_a_thousand_messages,
         an_unavailable_replica_gives_up_its_lanes_until_it_recovers,
         a_single_message_reaches_the_sound_replica,
+        an_ordered_message_reaches_the_sound_replica_after_its_tenth_attempt,
     ],
     unpooled: [
         a_broken_replica_steps_back_from_a_handler_that_commits,
@@ -249,6 +254,27 @@ async fn a_single_message_reaches_the_sound_replica(db: Db) {
         }
     }
     assert_eq!(stepped_back(&relays[0]), 0);
+    stop(relays).await;
+}
+
+/// The message fails on both replicas at first. The one that makes its eleventh attempt never recovers.
+async fn an_ordered_message_reaches_the_sound_replica_after_its_tenth_attempt(db: Db) {
+    let (broken, mut relays) = (Arc::new(OnceLock::new()), Vec::new());
+    for replica in 0..2 {
+        let broken = Arc::clone(&broken);
+        let recorder = Recorder::new(move |call| {
+            let works = call.delivery.attempt() > 10 && *broken.get_or_init(|| replica) != replica;
+            std::future::ready(works.then_some(()).ok_or(HandlerError::retry("no route")))
+        });
+        let relay =
+            relay!(db, MIXED, recorder; poll_interval(secs(1)), backoff(millis(300), millis(600)));
+        relays.push(relay.spawn());
+    }
+    lanes_have_holders(&db, 2).await;
+    db.publish(&ordered(0)).await;
+    eventually(3 * LONG, || db.count("attempts < 20"), |rows| *rows == 0).await;
+    assert_eq!(db.count("1 = 1").await, 0, "the message has stayed");
+    assert!(relays.iter().all(|relay| stepped_back(relay) == 0));
     stop(relays).await;
 }
 

@@ -24,8 +24,8 @@
 //! 4. Later there are only mails. Four fail in a row on A while B succeeds, so A steps back, and B gets all lanes.
 //! 5. A makes trials after 5, 10 and 20 seconds. The password is corrected, the next trial succeeds, and A is *working* again.
 //!
-//! If the mail had been bad, it would have failed on B too. B would have offered it after three attempts, and A after one more. From the
-//! eleventh attempt on, it would have stayed where it was.
+//! If the mail had been bad, it would have failed on B too. B would have offered it after three attempts, and A after one more. Of the
+//! 50 later attempts, only five would have been offered.
 
 mod offers;
 mod series;

@@ -4,8 +4,10 @@
 //! messages. But the relay cannot tell them from messages that fail everywhere, so a sound fleet makes offers too, and the other keys of
 //! an offered lane wait during the move. The rules therefore keep offers rare and short:
 //!
-//! * Failed attempts lead to offers only among the first ten. A message is offered once it has used as many of those here as it has left.
-//!   That is after half of them on the first relay, and after half of the rest on a second one.
+//! * Among its first ten attempts, a message is offered once it has used as many here as it has left. That is after half of them on the
+//!   first relay, and after half of the rest on a second one.
+//! * Later, an unordered message goes to whichever relay claims it, but an ordered one would stay with its lane. Its attempts 12, 14, 18,
+//!   26, 42 and so on are therefore offered, by the relay on which the previous attempt has failed.
 //! * An outage uses no attempt, so a message could wait here for good. It is offered after every fourth one. The wait after an outage
 //!   grows to 30 s, so the offers end up about two minutes apart.
 //! * A relay offers each attempt once. If the message returns without a further attempt, it runs here.
@@ -53,6 +55,8 @@ pub(super) struct Offers {
 #[derive(Debug, Clone, Copy)]
 struct Record {
     attempts: u32,
+    /// The number of the last of those attempts.
+    last_attempt: u32,
     /// The outages since the last offer.
     outages: u32,
     /// The attempt that was last offered, and when. A further failure here allows a new offer.
@@ -108,6 +112,7 @@ impl Offers {
     pub(super) fn failed(&mut self, call: FailedCall, now: Instant) {
         let mut record = self.take(call.message).unwrap_or(Record {
             attempts: 0,
+            last_attempt: 0,
             outages: 0,
             offer: None,
             kept_attempt: None,
@@ -117,7 +122,10 @@ impl Offers {
         }
         match call.outage {
             Some(_) => record.outages += 1,
-            None => record.attempts += 1,
+            None => {
+                record.attempts += 1;
+                record.last_attempt = call.attempt;
+            }
         }
         let left = early_attempts_left(call.attempt + 1, call.max_attempts);
         if (1..=record.attempts + 2).contains(&left) || record.outages + 1 >= OUTAGES {
@@ -147,7 +155,8 @@ impl Offers {
         // A redrive starts the attempts again.
         let used = record.attempts.min(row.attempt.saturating_sub(1));
         let left = early_attempts_left(row.attempt, row.max_attempts);
-        if !(is_doubted || (1..=used).contains(&left) || record.outages >= OUTAGES) {
+        let has_failed_enough = (1..=used).contains(&left) || record.offers_late_attempt(row);
+        if !(is_doubted || has_failed_enough || record.outages >= OUTAGES) {
             return false;
         }
         let offer = record.offer.filter(|(attempt, _)| *attempt == row.attempt);
@@ -239,6 +248,18 @@ impl Offers {
     pub(super) fn is_expected(&self, now: Instant) -> bool {
         self.expected_at.is_some_and(|at| now < at + DECLINED_FOR)
             || self.open_lanes(now).next().is_some()
+    }
+}
+
+impl Record {
+    /// The gaps between these offers double, because a bad message keeps failing for more than a day, and each offer moves its lane.
+    /// A peer that remembers older failures of the message runs the attempt, or it would only return the lane.
+    fn offers_late_attempt(&self, row: Candidate) -> bool {
+        let late = row.attempt.saturating_sub(EARLY_ATTEMPTS);
+        matches!(row.subject, Subject::Key(_))
+            && late > 1
+            && late.is_power_of_two()
+            && self.last_attempt + 1 == row.attempt
     }
 }
 

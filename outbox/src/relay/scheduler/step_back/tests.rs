@@ -125,7 +125,7 @@ fn a_message_is_offered_once_it_has_failed_often_enough() {
         ("three of the other five",        &[Peers(1), Fails(1, 6, 8), Succeeds],                9, OFFERED),
         ("one of the last two",            &[Peers(1), Fails(1, 9, 9), Succeeds],               10, OFFERED),
         ("after the tenth",                &[Peers(1), Fails(1, 1, 10), Succeeds],              11, RUNS),
-        ("no success after the tenth",     &[IdlePeer, Fails(1, 11, 11)],                       12, RUNS),
+        ("no success after the tenth",     &[IdlePeer, Fails(1, 12, 12)],                       13, RUNS),
         ("redriven",                       &[Peers(1), Fails(1, 1, 10), Succeeds],               1, RUNS),
         ("no peer",                        &[Fails(1, 1, 5), Succeeds],                          6, RUNS),
         ("the peer fails too",             &[FailingPeer, Fails(1, 1, 5), Succeeds],             6, RUNS),
@@ -145,6 +145,23 @@ fn a_message_is_offered_once_it_has_failed_often_enough() {
             assert_eq!(admits, *expected, "{name}; ordered: {is_ordered}");
         }
     }
+}
+
+#[test]
+fn few_late_attempts_are_offered_and_only_those_of_ordered_messages() {
+    let offered = |is_ordered, failed_elsewhere: u32| {
+        Vec::from_iter((11..=60).filter(|attempt| {
+            let events = [
+                Peers(1),
+                Fails(1, 1, attempt - 1 - failed_elsewhere),
+                Succeeds,
+            ];
+            !Rig::after(&events, is_ordered).admits(1, *attempt)
+        }))
+    };
+    assert_eq!(offered(true, 0), [12, 14, 18, 26, 42]);
+    assert_eq!(offered(true, 1), [0; 0]);
+    assert_eq!(offered(false, 0), [0; 0]);
 }
 
 /// In each case, the relay has just offered the sixth attempt.
