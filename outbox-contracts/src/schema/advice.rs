@@ -243,7 +243,7 @@ fn silent_renames(changes: &[Change]) -> impl Iterator<Item = Rename<'_>> {
     })
 }
 
-fn is_respelling(old: &str, new: &str) -> bool {
+pub(super) fn is_respelling(old: &str, new: &str) -> bool {
     let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
     letters(old) == letters(new)
 }

@@ -502,3 +502,36 @@ fn the_printed_step_for_an_enum_does_not_take_the_new_type() {
         ],
     );
 }
+
+#[test]
+fn the_printed_step_compiles_and_renames_no_field_that_may_be_unrelated() {
+    let code = |attribute: &str, money: &str, fields: &str| {
+        format!(
+            "#[outbox::payload] pub struct Money {{ {money} }} {attribute} pub struct M {{ total: Money, {fields} }}"
+        )
+    };
+    let first = r#"#[outbox::message(topic = "t")]"#;
+    let cases = cases!();
+    let package = cases.package(MANIFEST);
+    accept(&package, &code(first, "euros: u8", "coupon: String")).expect("accepted");
+    let refusal =
+        accept(&package, &code(first, "cents: u32", "currency: String")).expect_err("refused");
+    assert_says(
+        &refusal,
+        &[r#"If `currency` is `coupon` under a new name, add `rename("coupon", "currency")`"#],
+    );
+
+    let printed = refusal
+        .lines()
+        .skip_while(|line| !line.contains("step(from = 1"));
+    let mut printed = printed.filter(|line| line.starts_with("    ") && line.contains(['#', '{']));
+    let attribute = printed.next().expect("an attribute");
+    let pasted = code(attribute, "cents: u32", "currency: String") + &String::from_iter(printed);
+    let pasted = pasted.replace("todo!()", "Ok(Money { cents: u32::from(old.euros) * 100 })");
+    assert_says(
+        &accept(&package, &pasted).expect_err("the user has not chosen"),
+        &["`currency`: "],
+    );
+    let chosen = r#"step(from = 1, drop("coupon"), fill("currency", || "EUR")"#;
+    accept(&package, &pasted.replace("step(from = 1", chosen)).expect("accepted");
+}

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::schema::{
     Change, Schema,
-    advice::{Edit, renamed_parts},
+    advice::{Edit, is_respelling, renamed_parts},
     normalize::{Normalized, normalize, others, properties, property, requires, type_of, values},
     paths::{is_within, split},
     values::places,
@@ -78,8 +78,18 @@ pub(in crate::schema) fn skeleton(older: &Schema, newer: &Schema, changes: &[Cha
     for path in converted.iter().filter(|path| !is_covered(path)) {
         edits.insert(path.to_string(), convert(path, path));
     }
+    // Two fields of one type may be unrelated, and a rename would then pass the test with wrong values. So the user has to choose.
+    let mut choices = String::new();
     for (old, new) in renames.iter().filter(|(old, _)| !is_covered(old)) {
-        edits.insert(old.clone(), format!("rename({old:?}, {:?})", split(new).1));
+        let rename = format!("rename({old:?}, {:?})", split(new).1);
+        if is_respelling(old, new) {
+            edits.insert(old.clone(), rename);
+        } else {
+            choices += &format!(
+                "If `{new}` is `{old}` under a new name, add `{rename}` to the step. Otherwise add `drop({old:?})`, and `fill({new:?}, …)` \
+                 if that field is required.\n"
+            );
+        }
     }
     let mut fills = String::new();
     match (&*removed, &*added) {
@@ -105,13 +115,19 @@ pub(in crate::schema) fn skeleton(older: &Schema, newer: &Schema, changes: &[Cha
             }
         }
     }
+    let mut items = String::from_iter(functions.into_values()) + &fills;
+    if !items.is_empty() {
+        items.insert_str(
+            0,
+            "Complete these items, and put them after the message's type:\n",
+        );
+    }
     format!(
-        "    #[outbox::message(topic = {:?}, version = {}, step(from = {}{}))]\n{}{fills}",
+        "    #[outbox::message(topic = {:?}, version = {}, step(from = {}{}))]\n{choices}{items}",
         newer.topic,
         newer.version + 1,
         newer.version,
         String::from_iter(edits.values().map(|edit| format!(", {edit}"))),
-        String::from_iter(functions.into_values())
     )
 }
 
@@ -133,10 +149,7 @@ fn old_type(root: &Value, path: &str) -> (String, String) {
         }
         _ => format!("enum {name} {{ /* the earlier variants, with their serde attributes */ }}"),
     };
-    (
-        name,
-        format!("    #[derive(serde::Deserialize)]\n    {definition}\n"),
-    )
+    (name, format!("    #[outbox::payload]\n    {definition}\n"))
 }
 
 fn definition(name: &str, object: &Normalized, root: &Value) -> String {
