@@ -84,9 +84,9 @@ pub trait Sink: Clone + Send + Sync + 'static {
 
     /// Names the queue, stream or log to which this sink sends the messages of a topic.
     ///
-    /// A broker keeps an order only within one of those, so the relay warns at startup if the topics of an
-    /// [order group](crate::docs::order) go to different ones, and refuses to start if those of an ordered
-    /// [event enum](crate::docs::events) do. It asks after [`check`](Self::check), and logs the name, so leave secrets out of it.
+    /// A broker keeps an order only within one of those, so the relay refuses to start if the topics of an
+    /// [order group](crate::docs::order) or of an ordered [event enum](crate::docs::events) go to different ones, unless the forward has
+    /// `order_per_topic`. It asks after [`check`](Self::check), and logs the name, so leave secrets out of it.
     ///
     /// Default: an empty string, which means that the sink has a single destination, or does not know this one.
     fn destination(&self, topic: &str) -> String {

@@ -136,7 +136,7 @@ impl DeadLetters {
     /// you set a different [`limit`](Self::limit).
     ///
     /// Errors that differ only in ids count as one reason, which [`with_reason`](Self::with_reason) selects. So do more than 20
-    /// errors that differ only in one number, such as an amount. [Operations](crate::docs::operations) has the details.
+    /// errors that differ only in one number, such as an amount. [Limits of operations](crate::docs::operating_limits) has the details.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

@@ -205,7 +205,8 @@ impl<'m> Publication<'m> {
     ///
     /// A message has its key until it is delivered, also as a dead letter, and for at least `period` after that, up to 100 years. To
     /// stop a repeated request, choose a period that is longer than a client retries. `Duration::ZERO` frees the key with the delivery,
-    /// even if delivered messages are kept. If only the latest message counts, call [`replace`](Self::replace) instead.
+    /// even if delivered messages are kept. On a topic with subscribers, it frees the key as soon as they have their copies. If only the
+    /// latest message counts, call [`replace`](Self::replace) instead.
     ///
     /// The period also applies to an [id](Self::id) that you choose. See [Publish](crate::docs::publishing) and its
     /// [limits](crate::docs::message_limits).

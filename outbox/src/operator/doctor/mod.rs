@@ -31,7 +31,7 @@ impl Outbox {
     /// Examines whether the database is set up for this outbox, and for the pool's role to act as a role of these kinds. Returns the
     /// errors first, and then the warnings. It changes nothing, needs no privileges of its own, and works on a read-only server.
     ///
-    /// [Privileges](crate::docs::privileges) lists the checks.
+    /// [Limits of operations](crate::docs::operating_limits) lists the checks.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

@@ -549,6 +549,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///   MariaDB server is too old, or the database role lacks privileges on the tables. The error names the missing privileges.
     /// * [`Error::is_config`] if a running relay has one of the handlers under another [subscriber name](crate::docs::subscribers), or if
     ///   an order group is forwarded to several destinations without `order_per_topic`.
+    /// * [`Error::is_config`] if the relay would take a part of [another service's messages](crate::docs::running_relays).
     /// * [`Error::is_schema_mismatch`] if the tables are missing, or have a table format that this build cannot use.
     /// * [`Error::is_connection`] if the database refuses the relay's connection, or the database file cannot be opened.
     ///
