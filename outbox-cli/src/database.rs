@@ -2,6 +2,7 @@
 
 use std::{str::FromStr as _, time::Duration};
 
+use outbox::__private::tls_options;
 use outbox::{DatabaseUrl, Outbox, OutboxBuilder};
 use sqlx::{
     ConnectOptions as _, Connection as _, MySqlPool, PgPool, SqlitePool,
@@ -15,7 +16,7 @@ use crate::{
     credentials::PasswordSource,
     failure::{self, Failure},
     show::{safe, tell},
-    url::{self, ENCODING, FORMS, tls},
+    url::{self, ENCODING, FORMS},
 };
 
 /// An outbox and a pool for its database. The pool connects lazily.
@@ -145,11 +146,11 @@ impl Database {
     /// Refuses the URL's TLS options that would have no effect. Call it before the first connection sends the password.
     pub(crate) fn check_tls(&self) -> Result<(), Failure> {
         const PLACE: &str = "the database URL";
-        let ignored = tls::ignored(&self.url, PLACE);
+        let ignored = tls_options::ignored(&self.url, PLACE);
         if !ignored.is_empty() {
             return Err(Failure::Usage(ignored.join("; ")));
         }
-        if let Some(warning) = tls::warning(&self.url, PLACE) {
+        if let Some(warning) = tls_options::warning(&self.url, PLACE) {
             tell(&format!("warning: {}", safe(&warning)));
         }
         Ok(())

@@ -1,7 +1,5 @@
 //! Finds and checks the database URL. It may contain a password, so errors never quote it.
 
-pub(crate) mod tls;
-
 use crate::failure::Failure;
 
 /// The environment variables that may hold the database URL, in order of precedence.

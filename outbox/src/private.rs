@@ -49,6 +49,7 @@ pub use crate::{
     },
     row::lane::Order,
     source::entry::{decode_with, reception},
+    store::tls_options,
     version::{Lineage, Successor, lift, step},
 };
 

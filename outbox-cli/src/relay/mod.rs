@@ -32,7 +32,6 @@ use crate::{
     failure::Failure,
     show::tell,
     signal::stopped,
-    url,
 };
 
 /// Forwards messages until Ctrl-C or SIGTERM. A dry run only makes the checks, and prints the destination of each topic.
@@ -46,7 +45,9 @@ pub(crate) async fn relay(database: Database, args: &Relay) -> Result<(), Failur
     let database = &database.with_max_payload(config.relay.max_payload.map(usize::from))?;
     refuse_unprotected(&config).map_err(|wrong| file.failure(wrong, &secrets))?;
     let listener = config.relay.listener.as_deref();
-    if let Some(warning) = listener.and_then(|url| url::tls::warning(url, "`listener`")) {
+    if let Some(warning) =
+        listener.and_then(|url| outbox::__private::tls_options::warning(url, "`listener`"))
+    {
         tell(&format!("warning: {warning}"));
     }
     let secrets = Arc::new(secrets);

@@ -123,6 +123,7 @@ impl ListenerAddress {
                 if !ours.iter().any(|scheme| url.starts_with(scheme)) {
                     return Err(none());
                 }
+                super::tls_options::check(url, "the listener's URL")?;
                 super::postgres::addresses(url).map_err(|_| none())
             }
         }

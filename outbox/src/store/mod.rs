@@ -67,6 +67,7 @@ mod sqlite;
 mod subscribers;
 mod table;
 mod time;
+pub mod tls_options;
 mod wake;
 
 use std::{sync::Arc, time::Duration};

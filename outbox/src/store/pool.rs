@@ -199,7 +199,8 @@ impl DatabasePool for DatabaseUrl {
 ///
 /// # Errors
 ///
-/// [`Error::is_config`] if the URL is invalid, or if the feature for its database is not enabled.
+/// [`Error::is_config`] if the URL is invalid, if it has a [TLS option without effect](crate::docs::tls), or if the feature for its
+/// database is not enabled.
 pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
     pool_of(url, true)
 }
@@ -288,12 +289,14 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
     };
     // The driver's error is dropped, because it may quote the password.
     let handle = database.map(Handle);
-    handle.map(DatabaseUrl).map_err(|_| {
+    let database = handle.map(DatabaseUrl).map_err(|_| {
         Error::config(
             "invalid database URL: expected `postgres://user:password@host/database`, `mysql://...` or `sqlite://file`; \
              in the user name and password, percent-encode (%XX) every character that is not a letter or digit",
         )
-    })
+    })?;
+    super::tls_options::check(url, "the database URL")?;
+    Ok(database)
 }
 
 #[cfg(not(all(feature = "mysql", feature = "postgres", feature = "sqlite")))]

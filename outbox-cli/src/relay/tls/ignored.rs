@@ -1,12 +1,10 @@
 //! Finds TLS and login options that have no effect. The clients skip them silently, so a connection would be less protected than it appears.
 
+pub(crate) use outbox::__private::tls_options::ignored as in_database_url;
+use outbox::__private::tls_options::{is_about_tls, parameters};
 use toml::de::{DeTable, DeValue};
 
-pub(crate) use crate::url::tls::ignored as in_database_url;
-use crate::{
-    relay::destination::KINDS,
-    url::tls::{is_about_tls, parameters},
-};
+use crate::relay::destination::KINDS;
 
 /// Other parameters in a webhook's URL may be meant for its receiver.
 const NOT_FOR_RECEIVERS: [&str; 5] = ["ca_file", "cacert", "cacertfile", "sslmode", "sslrootcert"];

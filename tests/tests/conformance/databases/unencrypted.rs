@@ -1,4 +1,5 @@
-//! The doctor reports relays that do not use the server's TLS. The job `adoption` covers Postgres.
+//! A URL may not appear to use more TLS than it does, and the doctor reports relays that do not use the server's. The job `adoption` covers
+//! the doctor on Postgres.
 
 use std::process::Command;
 
@@ -14,6 +15,45 @@ use crate::support::all_delivered;
 
 on_every_database! {
     mariadb: [the_doctor_names_a_relay_that_does_not_use_tls],
+}
+
+#[tokio::test]
+async fn a_url_with_an_ignored_tls_option_is_refused() {
+    for (scheme, query, name) in [
+        (
+            "postgres",
+            "sslmode=require&sslrootcert=ca.pem",
+            "sslrootcert",
+        ),
+        (
+            "postgres",
+            "sslmode=require&channel_binding=require",
+            "channel_binding",
+        ),
+        ("mysql", "ssl_mode=verify_identity", "ssl_mode"),
+    ] {
+        let error = outbox::connect(&format!("{scheme}://app:hunter2@127.0.0.1:1/shop?{query}"))
+            .expect_err("refused");
+        let text = error.to_string();
+        assert!(
+            error.is_config()
+                && text.contains(&format!("`{name}` in the database URL is ignored"))
+                && !text.contains("hunter2"),
+            "{text}"
+        );
+    }
+    let url = "postgres://app@127.0.0.1:1/shop";
+    outbox::connect(&format!("{url}?sslmode=require")).expect("has no ignored option");
+    let database = outbox::connect(&format!("{url}?sslmode=verify-full&sslrootcert=ca.pem"))
+        .expect("verifies the server");
+    let relay = Relay::builder(&database, &TASKS)
+        .state(Recorder::succeeding())
+        .listener(format!("{url}?sslmode=require&sslrootcert=ca.pem"));
+    let error = relay.build().await.expect_err("refused").to_string();
+    assert!(
+        error.contains("`sslrootcert` in the listener's URL is ignored"),
+        "{error}"
+    );
 }
 
 async fn the_doctor_names_a_relay_that_does_not_use_tls(_: Db) {

@@ -1,6 +1,8 @@
 //! Finds the TLS options of a database URL that have no effect. The driver skips them, so a connection would be less protected than it
 //! appears.
 
+use crate::Error;
+
 /// The spellings that sqlx reads in the URL of each database.
 const MODE: [&str; 2] = ["sslmode", "ssl-mode"];
 const CLIENT: [&str; 4] = ["sslcert", "ssl-cert", "sslkey", "ssl-key"];
@@ -15,8 +17,17 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ("requirepeer", "PGREQUIREPEER"),
 ];
 
+/// Refuses a database URL with ignored options. Call it before the first connection sends the password.
+pub(super) fn check(url: &str, place: &str) -> Result<(), Error> {
+    match &*ignored(url, place) {
+        [] => Ok(()),
+        found => Err(Error::config(found.join("; "))),
+    }
+}
+
 /// Describes the ignored options of a database URL, which is called `place`.
-pub(crate) fn ignored(url: &str, place: &str) -> Vec<String> {
+#[must_use]
+pub fn ignored(url: &str, place: &str) -> Vec<String> {
     if url.starts_with("sqlite") {
         return Vec::new();
     }
@@ -60,7 +71,8 @@ pub(crate) fn ignored(url: &str, place: &str) -> Vec<String> {
 
 /// Warns about the mode that does not compare the host name, because sqlx adds the given CA to the public ones. The mode is not refused,
 /// because some servers have no certificate for their name.
-pub(crate) fn warning(url: &str, place: &str) -> Option<String> {
+#[must_use]
+pub fn warning(url: &str, place: &str) -> Option<String> {
     let mode = mode(url);
     ["verify-ca", "verify_ca"].contains(&&*mode).then(|| {
         format!("`{mode}` for {place} accepts every publicly issued certificate, for any host; use `{}`", verifying_mode(url))
@@ -92,7 +104,7 @@ fn is_postgres(url: &str) -> bool {
 }
 
 /// The names and values in a URL's query and fragment. Text that may be part of a password is left out.
-pub(crate) fn parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
     let host = match has_host_and_path(url) {
         true => url,
         false => url.rsplit('@').next().unwrap_or(url),
@@ -121,7 +133,9 @@ fn is_demand(value: &str) -> bool {
     !["", "disable", "prefer"].contains(&value)
 }
 
-pub(crate) fn is_about_tls(name: &str) -> bool {
+/// Whether the name of an option suggests that it configures TLS.
+#[must_use]
+pub fn is_about_tls(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(['-', '_'], "");
     let parts = "ssl tls slmode cert verify secure cafile keyfile servername";
     name == "ca" || parts.split(' ').any(|part| name.contains(part))
