@@ -240,6 +240,25 @@ fn reads(message: &str, version: u32, payload: &str, expected: &str) -> String {
 }
 
 #[test]
+fn the_readmes_step_is_proved_and_reads_earlier_payloads() {
+    let mut blocks = include_str!("../../../README.md").split("```text");
+    let example = blocks
+        .find(|block| block.contains("step(from"))
+        .expect("a step");
+    let (example, _) = example.split_once("```").expect("a block");
+    let cases = cases!();
+    let package = cases.package(MANIFEST);
+    accept(
+        &package,
+        r#"#[outbox::message(topic = "orders.placed")] pub struct OrderPlaced { price: u32 }"#,
+    )
+    .expect("accepted");
+    let second =
+        example.to_owned() + &reads("OrderPlaced", 1, r#"{"price":12}"#, r#"{"cents":1200}"#);
+    assert_says(&accept(&package, &second).expect("accepted"), &["2 passed"]);
+}
+
+#[test]
 fn the_manuals_steps_are_proved_and_read_earlier_payloads() {
     let page = include_str!("../../../outbox/docs/publish/changing-a-message.md");
     let blocks = page.split("```").skip(1).step_by(2);
