@@ -171,13 +171,8 @@ on_postgres_version() {
 }
 
 on_mariadb_11() {
-    [[ $(id -u) == 0 ]] || die 'the job mariadb-11 needs root, for debootstrap and chroot'
     prepare
-    scripts/setup mariadb debootstrap
-    # The server runs as a user who may not be able to read the target folder.
-    export OUTBOX_MARIADB_ROOT=$scratch/programs
-    cp -r "$(scripts/fetch mariadb-11)" "$OUTBOX_MARIADB_ROOT"
-    ln -s "$(command -v my_print_defaults)" "$(command -v resolveip)" "$OUTBOX_MARIADB_ROOT/bin"
+    use_mariadb_11
     run_tests_with_drivers "$(tests_on mariadb) - $released_tests"
 }
 

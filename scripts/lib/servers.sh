@@ -66,3 +66,13 @@ start_kafka() {
     export OUTBOX_TEST_KAFKA OUTBOX_TEST_KAFKA_FOLDER=$scratch/kafka
     echo "$(grep -om 1 'Kafka version: .*' "$scratch/kafka/1.log"), at $OUTBOX_TEST_KAFKA"
 }
+
+# Makes MariaDB 11.8 the server that is started from now on.
+use_mariadb_11() {
+    [[ $(id -u) == 0 ]] || die 'MariaDB 11.8 needs root, for debootstrap and chroot'
+    scripts/setup mariadb debootstrap
+    # The server runs as a user who may not be able to read the target folder.
+    export OUTBOX_MARIADB_ROOT=$scratch/programs
+    cp -r "$(scripts/fetch mariadb-11)" "$OUTBOX_MARIADB_ROOT"
+    ln -s "$(command -v my_print_defaults)" "$(command -v resolveip)" "$OUTBOX_MARIADB_ROOT/bin"
+}

@@ -3,6 +3,8 @@
 //!
 //! Its arguments are a URL and a candidate. Each line of its input is the id of an order to place. It prints `ready` at the start, and then
 //! the delay of each message that it handles, in microseconds.
+//!
+//! The candidates `failing` and `hanging` also publish bad messages, whose handler fails or whose webhook never answers. Those have no line.
 
 use std::{
     error::Error,
@@ -11,8 +13,10 @@ use std::{
 };
 
 use outbox::{Relay, Router};
+use outbox_http::Http;
 use sqlx::{AssertSqlSafe, MySqlPool, SqlitePool};
 use tokio::{
+    net::TcpListener,
     sync::{Notify, mpsc},
     time::{Instant, sleep, sleep_until, timeout},
 };
@@ -21,6 +25,10 @@ use uuid::Uuid;
 type Failure = Box<dyn Error + Send + Sync>;
 
 const NOTE: &str = "a teapot, three times; please ring twice, the bell is broken";
+/// The note of a bad message.
+const BAD: &str = "bad";
+/// The number of good messages for each bad one.
+const GOOD_PER_BAD: u32 = 50;
 
 #[outbox::message(topic = "orders.placed")]
 struct Placed {
@@ -48,12 +56,32 @@ async fn placed(order: Placed) {
 }
 
 #[outbox::handler]
-async fn changed(order: Changed) {
+async fn changed(order: Changed) -> Result<(), Failure> {
+    if order.note == BAD {
+        return Err("a bad message".into());
+    }
     handled(order.at);
+    Ok(())
 }
 
 static PLAIN: Router = outbox::router![placed];
 static ORDERED: Router = outbox::router![changed];
+static FORWARD: Router<Http> = outbox::router![Placed => Http];
+
+/// Starts a receiver on loopback, and returns its sink.
+async fn webhook() -> Result<Http, Failure> {
+    let receive = async |body: String| {
+        let order: Placed = serde_json::from_str(&body).expect("a payload");
+        if order.note == BAD {
+            std::future::pending::<()>().await;
+        }
+        handled(order.at);
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("http://{}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(receive)).into_future());
+    Ok(Http::builder().url(url).allow_plain_http().build()?)
+}
 
 #[derive(Clone)]
 enum Pool {
@@ -91,11 +119,14 @@ async fn main() -> Result<(), Failure> {
     let mut _relay = None;
     if candidate == "by-hand" {
         tokio::spawn(or_exit(by_hand(pool.clone(), Arc::clone(&committed))));
+    } else if candidate == "hanging" {
+        let relay = with!(&pool, |pool, _| Relay::builder(pool, &FORWARD));
+        _relay = Some(relay.state(webhook().await?).build().await?.spawn());
     } else if candidate != "orders-only" {
-        let router = if candidate == "ordered" {
-            &ORDERED
-        } else {
+        let router = if candidate == "plain" {
             &PLAIN
+        } else {
+            &ORDERED
         };
         _relay = Some(
             with!(&pool, |pool, _| Relay::builder(pool, router))
@@ -140,9 +171,18 @@ async fn place(pool: &Pool, candidate: &str, order: u32) -> Result<(), Failure> 
                 .execute(&mut *tx)
                 .await?;
             }
-            "plain" => _ = Placed { customer, at, note }.publish(&mut tx).await?,
-            "ordered" => _ = Changed { customer, at, note }.publish(&mut tx).await?,
+            "plain" | "hanging" => _ = Placed { customer, at, note }.publish(&mut tx).await?,
+            "ordered" | "failing" => _ = Changed { customer, at, note }.publish(&mut tx).await?,
             _ => {}
+        }
+        if order.is_multiple_of(GOOD_PER_BAD) {
+            // No good message has this key.
+            let (customer, note) = (10_000 + u64::from(order), BAD.to_owned());
+            match candidate {
+                "hanging" => _ = Placed { customer, at, note }.publish(&mut tx).await?,
+                "failing" => _ = Changed { customer, at, note }.publish(&mut tx).await?,
+                _ => {}
+            }
         }
         Ok(tx.commit().await?)
     })

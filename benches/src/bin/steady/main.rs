@@ -18,13 +18,17 @@ use self::service::Service;
 type Failure = Box<dyn Error>;
 
 /// The argument of each candidate, and whether it runs the released library. The first two are the baselines.
-const CANDIDATES: [(&str, bool); 6] = [
+const CANDIDATES: [(&str, bool); 10] = [
     ("orders-only", false),
     ("by-hand", false),
     ("plain", false),
     ("plain", true),
     ("ordered", false),
     ("ordered", true),
+    ("failing", false),
+    ("failing", true),
+    ("hanging", false),
+    ("hanging", true),
 ];
 
 /// Messages a second, and for how many seconds.
@@ -48,10 +52,10 @@ struct Costs {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [current, released, rounds, databases @ ..] = &arguments[..] else {
-        return Err("usage: steady REPLICA RELEASED_REPLICA ROUNDS DATABASE...".into());
+    let [current, released, rounds, database] = &arguments[..] else {
+        return Err("usage: steady REPLICA RELEASED_REPLICA ROUNDS DATABASE".into());
     };
-    for (database, replicas) in databases.iter().flat_map(|it| [(it, 1), (it, 3)]) {
+    for replicas in [1, 3] {
         let mut services = Vec::new();
         for (candidate, is_released) in CANDIDATES {
             let program = if is_released { released } else { current };

@@ -24,7 +24,7 @@ const TABLES: [&str; 3] = [
 ];
 
 /// After this long without progress, the remaining messages count as lost.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Long enough for a relay to record its last deliveries.
 const SETTLING: Duration = Duration::from_millis(150);
