@@ -18,6 +18,7 @@ on_every_database! {
     all: [
         a_second_destination_needs_a_subscriber_or_a_shared_topic,
         a_revision_that_names_a_running_destination_is_refused,
+        a_pattern_that_names_a_running_destination_waits_for_the_old_revision,
     ],
     sqlite: [
         revisions_of_one_file_start_side_by_side,
@@ -92,6 +93,30 @@ async fn a_revision_that_names_a_running_destination_is_refused(db: Db) {
         relay.stop().await;
     }
     assert_eq!(topics(&received).len(), 10);
+}
+
+/// The topic has no rows when the new revision starts, so that one finds it only later.
+async fn a_pattern_that_names_a_running_destination_waits_for_the_old_revision(db: Db) {
+    let (hooks, received) = hooks().await;
+    let file =
+        |to: &str| format!("[forward]\n'lab.task' = 'http.hooks'\n'orders.*' = {to}\n{hooks}");
+    waiting(&db, "orders.placed", &db.ago(secs(1))).await;
+    let old = Running::start(&db, &file("'http.hooks'"));
+    eventually(LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
+    let new = Running::start(&db, &file("['http.hooks']"));
+    registered(&db, 2).await;
+    outbox(&db, &["pause", "orders.placed"]).await.ok();
+    waiting(&db, "orders.placed", &db.ago(secs(1))).await;
+    let health = || new.page("/health");
+    eventually(LONG, health, |page| page.contains("subscriber = false")).await;
+    let subscribers = "SELECT count(*) FROM outbox_subscribers";
+    assert_eq!(db.scalar(subscribers).await, 0);
+
+    old.stop().await;
+    outbox(&db, &["resume", "orders.placed"]).await.ok();
+    eventually(LONG, async || topics(&received).len(), |count| *count == 2).await;
+    eventually(LONG, health, |page| page.contains("live")).await;
+    new.stop().await;
 }
 
 async fn revisions_of_one_file_start_side_by_side(db: Db) {

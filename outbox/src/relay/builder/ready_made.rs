@@ -11,7 +11,8 @@ pub struct ReadyMade {
     pub are_replicas: fn(&str, &str) -> bool,
     /// For each destination's name, a text that identifies its settings.
     pub fingerprints: BTreeMap<String, String>,
-    /// Whether the program is already running, and builds this relay for further topics. The refusals of a newcomer do not apply then.
+    /// Whether the program is already running, and builds this relay for further topics. Of the refusals of a newcomer, only that of
+    /// a renamed subscriber applies then.
     pub is_running: bool,
 }
 

@@ -86,13 +86,10 @@ impl Setup {
 
     /// The checks whose failure stops a deploy, while the relays that are running continue.
     async fn check_newcomer(&self, connection: &mut Connection) -> Result<(), Error> {
-        if self
-            .config
-            .ready_made
-            .as_ref()
-            .is_some_and(|it| it.is_running)
-        {
-            return Ok(());
+        let ready_made = self.config.ready_made.as_ref();
+        if ready_made.is_some_and(|it| it.is_running) {
+            // A pattern may find a topic only after the start. The program then keeps its other topics, and tries again at each scan.
+            return self.subscribed.check_names(connection).await;
         }
         self.environment.check_unnamed(connection).await?;
         self.subscribed.check_names(connection).await?;
