@@ -22,8 +22,8 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     })
 }
 
-/// Writes a generated payload for the real type. Each object begins with its strings, so that a tag precedes its content as it does in
-/// serde's own output. serde buffers a content that comes first, and can't read all values from that buffer.
+/// Writes a generated payload for the real type. Each object begins with its strings, so that a tag precedes any other kind of content, as
+/// in serde's own output. serde buffers a content that comes first, and can't read all values from that buffer.
 #[must_use]
 pub fn payload_text(payload: &Value) -> String {
     struct TagsFirst<'v>(&'v Value);

@@ -5,7 +5,7 @@ use std::ptr;
 use serde_json::{Value, json};
 
 use super::{
-    Change, Code, Fields, Incompatibility, Schema,
+    Change, Code, Custom, Fields, Incompatibility, Schema,
     advice::Edit,
     changes::put,
     has_rules,
@@ -134,6 +134,12 @@ impl Schema {
     pub(super) fn code_changes(&self, newer: &Self) -> Vec<Change> {
         let caution =
             |what| Change::of_term(what, Edit::Unproved("a schema can't show whom this breaks"));
+        // A later release may be able to probe more of the same type.
+        let is_probed_further = |custom: &Custom| {
+            custom.kind == Code::Unprobed
+                && !newer.terms().custom.contains(custom)
+                && self.short() == newer.short()
+        };
         let mut changes = Vec::new();
         for (one, other, verb) in [(newer, self, "added"), (self, newer, "removed")] {
             let sites = one.sites();
@@ -141,6 +147,7 @@ impl Schema {
             own.retain(|custom| {
                 let mut sites = sites.iter().filter(|site| site.custom() == *custom);
                 !other.terms().custom.contains(custom)
+                    && !is_probed_further(custom)
                     && sites.any(|site| {
                         one.may_surprise(site, other)
                             || ptr::eq(one, self) && self.may_require(site)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::paths::below;
+use super::paths::{MOST_STEPS, below};
 use crate::document::{self, Alternative, Node};
 
 /// One alternative. It has no `$ref`, `allOf`, `anyOf` or `oneOf`, and at most one type.
@@ -16,11 +16,21 @@ pub(super) type Normalized = Map<String, Value>;
 /// The maximum depth of references. A deeper chain is assumed to be cyclic.
 const DEEPEST: usize = 32;
 
-/// Returns the alternatives that a schema accepts. An empty list means that the schema accepts nothing.
+/// Returns the alternatives that a schema accepts. An empty list means that the schema accepts nothing. A schema that is too deep or too
+/// large to split counts as accepting anything.
 pub(super) fn normalize(schema: &Value, root: &Value) -> Vec<Normalized> {
-    let is_finite = |_, depth, _| depth < DEEPEST;
-    let all = document::alternatives(&[Node { schema, root }], is_finite, |_| false);
-    all.iter().filter_map(merged).flat_map(by_type).collect()
+    let (mut spent, mut is_too_deep) = (0, false);
+    let admits = |_, depth, steps| {
+        spent += steps;
+        is_too_deep |= depth >= DEEPEST;
+        depth < DEEPEST && spent <= MOST_STEPS
+    };
+    let all = document::alternatives(&[Node { schema, root }], admits, |_| false);
+    if spent > MOST_STEPS {
+        return vec![Normalized::new()];
+    }
+    let merged = all.iter().filter_map(merged).flat_map(by_type);
+    merged.chain(is_too_deep.then(Normalized::new)).collect()
 }
 
 /// Returns `None` if the parts exclude each other.

@@ -190,3 +190,15 @@ fn refunds() -> outbox::schema::Service {
         .publishes::<RefundMade>()
         .publishes::<ParcelSent>()
 }
+
+#[outbox::message(topic = "hooks.received")]
+#[serde(tag = "type", content = "data")]
+pub enum HookReceived {
+    Ping {
+        offset: i8,
+    },
+    Event {
+        #[schemars(with = "serde_json::Value")]
+        body: Box<serde_json::value::RawValue>,
+    },
+}

@@ -19,8 +19,10 @@ const PROGRAM: &str = concat!(
     #[test] fn service_refunds() { refunds().assert_file("schemas/refunds.json") }"#
 );
 
-/// The tests whose files have to change: for a struct's tag, for a map with UUIDs as keys, and for the results of a key function.
-const OUT_OF_DATE: [&str; 3] = [
+/// The tests whose files have to change: for a variant that 0.1.5 could not probe, for a struct's tag, for a map with UUIDs as keys, and for
+/// the results of a key function.
+const OUT_OF_DATE: [&str; 4] = [
+    "outbox_schema_of_hook_received",
     "outbox_schema_of_seat_assigned",
     "outbox_schema_of_team_resized",
     "service_refunds",

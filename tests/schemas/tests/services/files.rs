@@ -98,6 +98,17 @@ fn a_small_schema_can_expand_to_thousands_of_parts() {
 }
 
 #[test]
+fn a_field_with_millions_of_alternatives_is_described_as_anything() {
+    let part = |most: u8| {
+        let either = json!([{ "type": "string", "maxLength": most }, { "type": "integer", "maximum": most }]);
+        json!({ "properties": { "x": { "anyOf": either } } })
+    };
+    let text = publishing(json!({ "allOf": Vec::from_iter((0..28).map(part)) }));
+    let service = File::from_json(&text).expect("a service file");
+    assert_eq!(service.publishes[0].table()[0].kinds, "anything");
+}
+
+#[test]
 fn an_invalid_file_is_refused_with_the_place() {
     for (text, error) in [
         (
