@@ -106,7 +106,9 @@ impl Build {
             publishes, reads, ..
         } = &other.service;
         let read = reads.iter().flat_map(|reader| &reader.versions);
-        let noted = Vec::from_iter(publishes.iter().chain(read).filter(|one| one.has_notes()));
+        // A type that can't read itself may be the result of an edit that only its notes show.
+        let is_sound = |one: &&Schema| one.has_notes() && one.unreadable_paths().is_empty();
+        let noted = Vec::from_iter(publishes.iter().chain(read).filter(is_sound));
         let mut build = self.clone();
         let Service {
             publishes, reads, ..

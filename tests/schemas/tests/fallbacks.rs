@@ -672,6 +672,79 @@ fn an_adjacently_tagged_enum_may_have_values_that_serde_cannot_buffer() {
 }
 
 #[test]
+fn a_fallback_of_an_outer_type_hides_no_edit_of_an_inner_one() {
+    let wrapped = |ty: &str| {
+        gift(&format!("note: String, #[serde(flatten)] wrap: {ty}"))
+            + r#"payload #[serde(tag = "wrap")] enum Wrap { Box, Paper }"#
+    };
+    let nested = |more| {
+        format!(
+            r#"message #[serde(tag = "kind")] enum M {{ Paid(By), #[serde(untagged)] Other {{}} }}
+            payload enum By {{ Card(u8), {more} }}"#
+        )
+    };
+    for (old, new, reason) in [
+        (
+            wrapped("Option<Wrap>"),
+            wrapped("Wrap"),
+            "reads the flattened `Gift` as `None`",
+        ),
+        (nested(""), nested("Gift(u8)"), "as `Other`"),
+    ] {
+        let (result, verdict) = change(&old, &new, &[Files::Current]).remove(0);
+        let output = result.expect_err(reason);
+        assert!(output.contains(reason), "{output}");
+        assert_ne!(verdict, Verdict::Safe);
+    }
+}
+
+#[test]
+fn the_check_sees_the_edits_that_only_the_notes_show() {
+    let tagged = |more| format!(r#"message #[serde(tag = "type")] struct M {{ id: u8, {more} }}"#);
+    let raw = r#"#[schemars(with = "serde_json::Value")] raw: Box<serde_json::value::RawValue>"#;
+    for (old, new) in [
+        (
+            tagged(""),
+            tagged(r#"#[serde(deserialize_with = "trimmed")] note: Option<String>"#),
+        ),
+        (
+            format!("message struct M {{ {raw} }}"),
+            format!(
+                "message struct M {{ #[serde(flatten)] inner: Inner }} payload struct Inner {{ {raw} }}"
+            ),
+        ),
+    ] {
+        let (result, verdict) = change(&old, &new, &[Files::Current]).remove(0);
+        result.expect_err("refused");
+        assert_eq!(verdict, Verdict::Breaks, "{new}");
+    }
+}
+
+#[test]
+fn code_that_does_not_decide_a_variant_excuses_no_loss_of_it() {
+    let code = |by: &str| {
+        format!(
+            r#"fn read<'de, D: serde::Deserializer<'de>>(from: D) -> Result<By, D::Error> {{ serde::Deserialize::deserialize(from) }}
+            payload {by}"#
+        )
+    };
+    let skipped = "#[serde(untagged)] enum By { Card { #[serde(skip_deserializing)] at: Option<chrono::DateTime<chrono::Utc>> }, Cash { at: u8 } }";
+    let large =
+        r#"#[serde(tag = "kind")] enum By { Card { cents: u128 }, #[serde(untagged)] Other {} }"#;
+    for new in [
+        code(skipped) + "message struct M { by: By }",
+        code(large) + r#"message struct M { #[serde(deserialize_with = "read")] by: By }"#,
+    ] {
+        let (result, _) = change("message struct M {}", &new, &[Files::Current]).remove(0);
+        let output = result.expect_err("refused");
+        assert!(
+            output.contains("can't read what it writes at `by"),
+            "{output}"
+        );
+    }
+}
+
+#[test]
 fn a_flattened_option_cannot_deny_the_fields_beside_it() {
     let code = |attribute| {
         format!(

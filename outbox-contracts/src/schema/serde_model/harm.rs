@@ -13,7 +13,7 @@ use super::{
 };
 use crate::schema::{
     Schema,
-    paths::{below, escaped, has_path, overlaps},
+    paths::{below, escaped, has_path, is_within, overlaps},
 };
 
 /// The most misreadings that are reported for one pair.
@@ -76,7 +76,11 @@ pub(in crate::schema) fn of_own_payloads(
         let value = payload.to_value();
         let mut arrival = Arrival::of(written, read, &payload, &value);
         arrival.found.retain(|one| {
-            let is_opaque = |code: &String| overlaps(code, &one.path) && has_path(&value, code);
+            let is_opaque = |code: &String| {
+                overlaps(code, &one.path)
+                    && has_path(&value, code)
+                    && !one.dropped.iter().any(|field| is_within(code, field))
+            };
             one.harm == Harm::Rejected || !opaque.iter().any(is_opaque)
         });
         found.extend(arrival.found);
@@ -84,7 +88,7 @@ pub(in crate::schema) fn of_own_payloads(
     }
     found.retain(|one| match one.variant {
         Some(variant) => {
-            one.harm == Harm::Lost && (one.drops_fields || !arrived.contains(&variant))
+            one.harm == Harm::Lost && (!one.dropped.is_empty() || !arrived.contains(&variant))
         }
         None => true,
     });
@@ -106,7 +110,8 @@ struct Found {
     harm: Harm,
     /// The id of the writer's alternative, if it arrives as another one.
     variant: Option<usize>,
-    drops_fields: bool,
+    /// The paths of the fields that this other variant ignores.
+    dropped: Vec<String>,
 }
 
 /// The place of a value in a payload.
@@ -146,7 +151,7 @@ impl<'s> Arrival<'s> {
             why,
             harm,
             variant: None,
-            drops_fields: false,
+            dropped: Vec::new(),
         })
     }
 
@@ -170,8 +175,13 @@ impl<'s> Arrival<'s> {
                 let rejects_content = |one: &&Alternative| {
                     one.fields.iter().any(|field| field.note.content.is_some())
                 };
-                if let Some(read) =
-                    counterpart.or_else(|| variants.read.iter().find(rejects_content))
+                // A struct's own tag looks like the name of a variant, but only the writer's schema has it.
+                let is_struct = |one: &&Alternative| {
+                    one.names.is_empty() && one.json_type() == meant.json_type()
+                };
+                if let Some(read) = counterpart
+                    .or_else(|| variants.read.iter().find(rejects_content))
+                    .or_else(|| variants.read.iter().find(is_struct))
                 {
                     self.rejected(value, read, &at.path);
                     self.contents(payload, value, read, at);
@@ -245,12 +255,16 @@ impl<'s> Arrival<'s> {
         if meant.names.is_empty() {
             self.arrived.push(meant.id);
         }
-        let is_dropped = |(key, _): &(String, _)| {
-            !value[key].is_null() && reader_of(chosen, key).is_none() && chosen.entries.is_none()
+        let is_dropped = |key: &&String| {
+            !value[key].is_null()
+                && reader_of(chosen, key).is_none()
+                && chosen.entries.is_none()
+                && !chosen.takes_anything()
         };
+        let dropped = payload.parts.iter().map(|(key, _)| key).filter(is_dropped);
         let found = self.report(&within(path, &field), why, harm);
         found.variant = Some(meant.id);
-        found.drops_fields = !chosen.takes_anything() && payload.parts.iter().any(is_dropped);
+        found.dropped = dropped.map(|key| below(path, key)).collect();
     }
 
     fn contents(

@@ -49,6 +49,9 @@ pub(crate) struct Note {
     /// The fields of an enum that is flattened into that struct.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) beside: BTreeSet<String>,
+    /// Whether that enum is itself in an `Option`, so that the struct does not need it.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) optional_enum: bool,
     /// Whether the field's struct requires it, although the schema does not.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) required: bool,

@@ -241,7 +241,7 @@ impl Builder {
                     .filter(|_| is_required)
                     .map(str::to_owned),
                 default: field.get("default").cloned(),
-                lacks_variant: !has_variant && !note.beside.is_empty(),
+                lacks_variant: !has_variant && !note.beside.is_empty() && !note.optional_enum,
                 note,
             }
         }));

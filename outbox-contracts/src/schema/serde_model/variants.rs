@@ -38,7 +38,8 @@ impl<'r> Pairing<'_, 'r> {
             .max_by_key(|one| score(one))
     }
 
-    /// Whether a variant that the reader lacks arrives as an ordinary variant, or reaches a catch-all only because it was renamed.
+    /// Whether a variant that the reader lacks arrives as an ordinary variant, reaches a catch-all only because it was renamed, or
+    /// takes a known variant there.
     pub(super) fn is_replaced(&self, chosen: &Alternative) -> bool {
         let meant = self.meant;
         if meant.is_tagged() {
@@ -47,9 +48,12 @@ impl<'r> Pairing<'_, 'r> {
                 let mut tags = one.names.difference(&one.untagged);
                 one.id != chosen.id && tags.any(|name| !of_writer.contains(name))
             };
-            return meant.names.iter().any(|name| !of_reader.contains(name))
-                && !chosen.is_other
-                && self.read.iter().any(is_unknown_to_writer);
+            // An unknown variant of an inner enum can take a known variant of the outer one with it.
+            let is_lost = |name: &String| of_reader.contains(name) && !chosen.names.contains(name);
+            return meant.names.iter().any(is_lost)
+                || meant.names.iter().any(|name| !of_reader.contains(name))
+                    && !chosen.is_other
+                    && self.read.iter().any(is_unknown_to_writer);
         }
         // The `None` of a removed `Option` would arrive as a value.
         if meant.is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     Declaration,
@@ -195,12 +195,24 @@ fn mark_option(whole: &mut Value, ty: &str, inner: &Value) {
     {
         if let Some(field) = property(whole, name) {
             Note::edit(field, |note| {
+                let is_first = note.beside.is_empty();
                 note.option.get_or_insert_with(|| ty.to_owned());
                 note.beside.extend(of_variants.iter().cloned());
+                note.optional_enum = !note.beside.is_empty()
+                    && !needs_variant(inner)
+                    && (is_first || note.optional_enum);
                 note.required |= is_required(inner, name);
             });
         }
     }
+}
+
+/// Whether a struct has a flattened enum that is not in an `Option`, for which schemars adds an empty alternative.
+fn needs_variant(schema: &Value) -> bool {
+    let list = |keyword| schema[keyword].as_array();
+    list("oneOf").is_some()
+        || list("anyOf").is_some_and(|variants| !variants.contains(&json!({})))
+        || list("allOf").is_some_and(|parts| parts.iter().any(needs_variant))
 }
 
 const COMBINATIONS: [&str; 3] = ["allOf", "anyOf", "oneOf"];

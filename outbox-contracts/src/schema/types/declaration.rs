@@ -63,15 +63,11 @@ pub(super) struct Member {
 }
 
 impl Part {
-    /// Whether the part is a field that is written, and that derived code reads again.
-    pub(super) fn is_derived(&self) -> bool {
+    /// Whether the part is a field that is written and read again.
+    pub(super) fn is_written_and_read(&self) -> bool {
         let mut members = self.field.iter().chain(&self.variant);
         self.field.is_some()
             && members.all(|member| member.written.is_some() && member.read.is_some())
-            && self
-                .functions
-                .iter()
-                .all(|one| one.kind != Code::Deserialize)
     }
 }
 

@@ -90,10 +90,11 @@ struct Position {
     path: String,
     variants: Variants,
     is_buffered: bool,
-    /// An adjacently tagged enum buffers its content only if that comes before the tag.
+    /// Whether the type itself always reads from the buffer. An adjacently tagged enum buffers its content only if that comes before the
+    /// tag, and a function may read another type.
     is_always_buffered: bool,
-    /// Whether the value is skipped in one direction, or a function decodes it.
-    is_bypassed: bool,
+    /// Whether the value is skipped in one direction.
+    is_skipped: bool,
     /// Whether garde's rules run here.
     is_validated: bool,
     /// Whether the value lies at an unknown place within `path`.
@@ -192,7 +193,7 @@ impl<'w> Walk<'w> {
                 [item, ..],
             ) => self.any_type(item, &at.at("[]")),
             ("BTreeMap" | "HashMap" | "IndexMap", [key, value, ..]) => {
-                if key_range(key).is_some() && at.is_always_buffered && !at.is_bypassed {
+                if key_range(key).is_some() && at.is_always_buffered && !at.is_skipped {
                     self.unbufferable.insert(at.at("*").path);
                 }
                 self.any_type(
@@ -213,7 +214,7 @@ impl<'w> Walk<'w> {
             ("PhantomData", _) => {}
             (base, arguments) => {
                 let is_unbufferable = ["RawValue", "i128", "u128"].contains(&base);
-                if is_unbufferable && at.is_always_buffered && !at.is_bypassed {
+                if is_unbufferable && at.is_always_buffered && !at.is_skipped {
                     self.unbufferable.insert(at.path.clone());
                 }
                 self.departure(ty, at);
@@ -299,7 +300,11 @@ impl<'w> Walk<'w> {
         let Some(ty) = ty else { return };
         at.is_buffered |= part.is_buffered;
         at.is_always_buffered |= declaration.always_buffers(part);
-        at.is_bypassed |= !part.is_derived();
+        at.is_always_buffered &= part
+            .functions
+            .iter()
+            .all(|one| one.kind != Code::Deserialize);
+        at.is_skipped |= !part.is_written_and_read();
         at.is_validated &= part.dives;
         let is_replaced = |kind| {
             part.functions
