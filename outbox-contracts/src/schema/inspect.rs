@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{
     Declaration, Schema, Terms, Trace, Tracer,
     inventory::{Inventory, Origin, Site},
+    paths::is_same_place,
     probe::{buffered, results},
     types,
     values::{limits::is_long, places},
@@ -67,7 +68,16 @@ impl Schema {
         } else {
             Vec::new()
         };
-        let (mut inventory, opaque) = types::inventory(declarations, &visits, found);
+        let is_time = |path: &str| {
+            let mut times = places.iter().filter(|place| {
+                place
+                    .schema
+                    .get("format")
+                    .is_some_and(|format| format == "date-time")
+            });
+            times.any(|place| is_same_place(&place.path, path))
+        };
+        let (mut inventory, opaque) = types::inventory(declarations, &visits, found, &is_time);
         let mut unreadable = types::unbufferable(declarations);
         if unreadable.is_empty() {
             unreadable = self.unreadable_despite(&opaque, subject);

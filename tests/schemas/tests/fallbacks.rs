@@ -531,10 +531,20 @@ fn an_alias_is_safe_unless_the_other_build_writes_that_name() {
 }
 
 #[test]
-fn a_flattened_option_hides_neither_a_narrower_key_nor_a_moved_default() {
+fn a_fallback_hides_neither_a_narrower_key_nor_a_moved_default() {
     let keyed = |key| {
         gift(&format!("counts: std::collections::BTreeMap<{key}, u8>"))
             + "payload #[derive(PartialEq, Eq, PartialOrd, Ord)] struct Id(uuid::Uuid);"
+    };
+    let beside_an_enum = |variants| {
+        gift(&format!("#[serde(flatten)] wrap: Wrap, {OMITTED_SPEED}"))
+            + r#"payload #[serde(tag = "wrap")] enum Wrap { Box, Paper }"#
+            + &speed(variants)
+    };
+    let beside_a_catch_all = |variants| {
+        format!(
+            "message enum M {{ Sent {{ {OMITTED_SPEED} }}, Lost {{}}, #[serde(untagged)] Other(serde_json::Value) }}"
+        ) + &speed(variants)
     };
     let sped = |variants| gift(&format!("note: String, {OMITTED_SPEED}")) + &speed(variants);
     for (old, new, reason) in [
@@ -542,6 +552,16 @@ fn a_flattened_option_hides_neither_a_narrower_key_nor_a_moved_default() {
             keyed("String"),
             keyed("Id"),
             "reads the flattened `Gift` as `None`",
+        ),
+        (
+            beside_a_catch_all("#[default] Slow, Fast"),
+            beside_a_catch_all("Slow, #[default] Fast"),
+            "the writer omits `Slow`",
+        ),
+        (
+            beside_an_enum("#[default] Slow, Fast"),
+            beside_an_enum("Slow, #[default] Fast"),
+            "the writer omits `Slow`",
         ),
         (
             sped("#[default] Slow, Fast"),
@@ -677,6 +697,12 @@ fn a_fallback_of_an_outer_type_hides_no_edit_of_an_inner_one() {
         gift(&format!("note: String, #[serde(flatten)] wrap: {ty}"))
             + r#"payload #[serde(tag = "wrap")] enum Wrap { Box, Paper }"#
     };
+    let optional = |more| {
+        format!(
+            r#"message struct M {{ #[serde(flatten)] by: Option<By> }}
+            payload #[serde(tag = "kind")] enum By {{ Card {{ last: u16, {more} }}, Cash {{ cents: u8 }} }}"#
+        )
+    };
     let nested = |more| {
         format!(
             r#"message #[serde(tag = "kind")] enum M {{ Paid(By), #[serde(untagged)] Other {{}} }}
@@ -690,6 +716,11 @@ fn a_fallback_of_an_outer_type_hides_no_edit_of_an_inner_one() {
             "reads the flattened `Gift` as `None`",
         ),
         (nested(""), nested("Gift(u8)"), "as `Other`"),
+        (
+            optional(""),
+            optional("bank: String"),
+            "serde reads `Card` as",
+        ),
     ] {
         let (result, verdict) = change(&old, &new, &[Files::Current]).remove(0);
         let output = result.expect_err(reason);
@@ -734,6 +765,14 @@ fn code_that_does_not_decide_a_variant_excuses_no_loss_of_it() {
     for new in [
         code(skipped) + "message struct M { by: By }",
         code(large) + r#"message struct M { #[serde(deserialize_with = "read")] by: By }"#,
+        code("struct By { at: chrono::DateTime<chrono::Utc>, #[serde(flatten)] fees: Fees }")
+            + "message struct M { by: By }
+            payload #[serde(deny_unknown_fields)] struct Fees { #[serde(flatten)] all: std::collections::BTreeMap<String, u8> }",
+        code("#[serde(untagged)] enum By { Card, Cash }")
+            + r#"message struct M { #[serde(deserialize_with = "read")] by: By }"#,
+        code(
+            "#[serde(untagged)] enum By { Card(Option<serde_json::Value>), Other(serde_json::Value) }",
+        ) + "message struct M { by: By }",
     ] {
         let (result, _) = change("message struct M {}", &new, &[Files::Current]).remove(0);
         let output = result.expect_err("refused");

@@ -124,6 +124,7 @@ fn a_refusal_prints_the_step_that_then_passes_the_test_and_the_check() {
 const STEPS: &[[&str; 4]] = &[
     ["a: u8", "", "a: u32", ""],
     ["a: u32", "", "a: u8", "values above 255"],
+    ["a: u32, b: i64", "", "a: f64, b: Option<f64>", "`b`: the new float would round"],
     ["a: u8, b: Option<u8>", "", "a: u8", "add `drop(\"b\")`"],
     ["a: u8, b: Option<u8>", r#"drop("b")"#, "a: u8", ""],
     ["a: u8, b: u8", r#"rename("a", "b"), rename("b", "a")"#, "a: u8, b: u8", ""],

@@ -78,8 +78,8 @@ pub(in crate::schema) fn omitted_variants(
     places: &[Place],
     subject: &dyn Subject,
 ) -> BTreeMap<String, String> {
-    let mut omitted = BTreeMap::<_, Vec<_>>::new();
-    let mut kept = BTreeSet::new();
+    // The written and the omitted names of each enum, within each variant.
+    let mut enums = BTreeMap::<_, [BTreeSet<_>; 2]>::new();
     for place in places.iter().filter(|place| place.is_decoded) {
         for name in values(&place.schema)
             .into_iter()
@@ -91,20 +91,18 @@ pub(in crate::schema) fn omitted_variants(
                 Some(written.pointer(&place.pointer).is_some())
             };
             // A flattened `Option` is `None` without its other fields.
-            let is_written = is_written(place).map(|is_alone| {
-                is_alone || is_written(&place.with_neighbours(places)) == Some(true)
-            });
-            match is_written {
-                Some(true) => drop(kept.insert(&place.path)),
-                Some(false) => omitted.entry(&place.path).or_default().push(name),
-                None => {}
+            if let Some(is_alone) = is_written(place) {
+                let is_written =
+                    is_alone || is_written(&place.with_neighbours(places)) == Some(true);
+                enums.entry((&place.path, &place.variants)).or_default()[usize::from(!is_written)]
+                    .insert(name);
             }
         }
     }
-    omitted.retain(|path, names| names.len() == 1 && kept.contains(path));
-    omitted
+    enums.retain(|_, [written, omitted]| !written.is_empty() && omitted.len() == 1);
+    enums
         .into_iter()
-        .map(|(path, names)| (path.clone(), names[0].to_owned()))
+        .map(|((path, _), [_, omitted])| (path.clone(), String::from_iter(omitted)))
         .collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     Harm, Misreading,
@@ -14,6 +14,7 @@ use super::{
 use crate::schema::{
     Schema,
     paths::{below, escaped, has_path, is_within, overlaps},
+    walk,
 };
 
 /// The most misreadings that are reported for one pair.
@@ -30,8 +31,9 @@ pub(in crate::schema) struct Leaf {
 /// Lists each kind of harm once, with a payload that shows it.
 pub(super) fn between(writer: &Schema, reader: &Schema) -> Vec<Misreading> {
     let read = Shapes::of(&reader.reads);
-    let has_notes = writer.has_notes() || reader.has_notes();
-    if !has_notes && read.defaults().all(is_empty) {
+    let shows_fallbacks =
+        writer.has_notes() || reader.has_notes() || has_optional_enum(&reader.reads);
+    if !shows_fallbacks && read.defaults().all(is_empty) {
         return Vec::new();
     }
     let [written, own] = [&writer.writes, &writer.reads].map(Shapes::of);
@@ -40,7 +42,7 @@ pub(super) fn between(writer: &Schema, reader: &Schema) -> Vec<Misreading> {
         let value = payload.to_value();
         let mut found = Arrival::of(&written, &read, &payload, &value).found;
         // Neither file shows an untagged variant or a flattened `Option`, so a fallback would only be a guess.
-        found.retain(|one| has_notes || one.variant.is_none());
+        found.retain(|one| shows_fallbacks || one.variant.is_none());
         if found.is_empty() || all.len() >= MOST {
             continue;
         }
@@ -63,6 +65,17 @@ pub(super) fn between(writer: &Schema, reader: &Schema) -> Vec<Misreading> {
     all.into_values().collect()
 }
 
+/// Whether a type has a flattened `Option` of an enum. That needs no note, because schemars adds an empty alternative for its `None`.
+fn has_optional_enum(root: &Value) -> bool {
+    let mut found = false;
+    walk::each(&mut root.clone(), &mut |keywords| {
+        found |= keywords
+            .get("anyOf")
+            .is_some_and(|all| all[0].get("oneOf").is_some() && all[1] == json!({}));
+    });
+    found
+}
+
 /// The paths at which a type fails on its own payloads, loses a field of them, or never gets a variant back. The custom code at the
 /// `opaque` paths may tell variants apart that have the same schema.
 pub(in crate::schema) fn of_own_payloads(
@@ -81,7 +94,7 @@ pub(in crate::schema) fn of_own_payloads(
                     && has_path(&value, code)
                     && !one.dropped.iter().any(|field| is_within(code, field))
             };
-            one.harm == Harm::Rejected || !opaque.iter().any(is_opaque)
+            one.harm == Harm::Rejected || one.lacks_value || !opaque.iter().any(is_opaque)
         });
         found.extend(arrival.found);
         arrived.extend(arrival.arrived);
@@ -112,6 +125,8 @@ struct Found {
     variant: Option<usize>,
     /// The paths of the fields that this other variant ignores.
     dropped: Vec<String>,
+    /// Whether the value is null or omitted, so that no code can tell what was meant.
+    lacks_value: bool,
 }
 
 /// The place of a value in a payload.
@@ -152,6 +167,7 @@ impl<'s> Arrival<'s> {
             harm,
             variant: None,
             dropped: Vec::new(),
+            lacks_value: false,
         })
     }
 
@@ -159,7 +175,19 @@ impl<'s> Arrival<'s> {
         let meant = payload.meant;
         let chosen = self.reader.choice(shape, value);
         if meant.takes_anything() && !meant.names.is_empty() {
-            return self.catch_all(value, chosen, &at.path);
+            let own = self
+                .reader
+                .get(shape)
+                .iter()
+                .find(|one| one.names == meant.names);
+            return match (chosen, own) {
+                (Some(chosen), Some(own))
+                    if chosen.takes_anything() && chosen.names != own.names =>
+                {
+                    self.mistaken(payload, value, chosen, Some(own), &at.path)
+                }
+                _ => self.catch_all(value, chosen, &at.path),
+            };
         }
         // The null of an arbitrary value and the `None` around it are the same payload.
         if meant.takes_anything() && chosen.is_some_and(Alternative::is_none) {
@@ -264,6 +292,7 @@ impl<'s> Arrival<'s> {
         let dropped = payload.parts.iter().map(|(key, _)| key).filter(is_dropped);
         let found = self.report(&within(path, &field), why, harm);
         found.variant = Some(meant.id);
+        found.lacks_value = value.is_null();
         found.dropped = dropped.map(|key| below(path, key)).collect();
     }
 
@@ -362,7 +391,7 @@ impl<'s> Arrival<'s> {
                 let why = format!(
                     "the writer omits an empty value, for which the reader takes its default {default}"
                 );
-                self.report(&path, why, Harm::Replaced);
+                self.report(&path, why, Harm::Replaced).lacks_value = true;
             }
             if has_shared_option
                 && meant.field(&field.name).is_none()

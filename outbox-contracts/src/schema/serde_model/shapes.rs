@@ -266,8 +266,7 @@ impl Builder {
         let patterns = schema.get("patternProperties").and_then(Value::as_object);
         let patterned = patterns.and_then(|patterns| patterns.values().next());
         // With `deny_unknown_fields`, schemars omits a flattened map, which serde still writes.
-        let omitted =
-            (schema.contains_key(KEYS) && is_closed(&schema)).then_some(&Value::Bool(true));
+        let omitted = schema.contains_key(KEYS).then_some(&Value::Bool(true));
         let entries = patterned
             .or(others(&schema))
             .or(omitted)

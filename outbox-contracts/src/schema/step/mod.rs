@@ -12,10 +12,13 @@ use serde_json::{Value, json};
 
 use super::{
     Change, Fields, Incompatibility, Schema, Subject, Terms,
+    bounds::integers,
+    inventory::can_coincide,
+    normalize::type_of,
     paths::{below, canonical, encloses, is_same_place, is_within, split},
     same_key,
     serde_model::{Exchange, notes},
-    values::places,
+    values::places::{self, Place},
 };
 
 /// What a step does at one path.
@@ -149,6 +152,7 @@ impl Steps<'_> {
         let edited = self.edited(older).derived();
         let mut found = newer.rejects(&edited);
         found.extend(newer.conflicts(&edited));
+        found.extend(rounded_integers(&edited, newer));
         let before = [Exchange {
             reader: &edited,
             writer: &edited,
@@ -226,6 +230,34 @@ impl Steps<'_> {
         }
         edited
     }
+}
+
+/// Finds the integers that have become floats, which read them all but can't hold the large ones.
+fn rounded_integers(older: &Schema, newer: &Schema) -> Vec<Incompatibility> {
+    let is_rounded = |old: &Place| {
+        let (least, most) = integers(&old.schema);
+        let mut read = places::at(&newer.reads, &old.path);
+        read.retain(|new| {
+            can_coincide(&old.variants, &new.variants)
+                && matches!(type_of(&new.schema), None | Some("integer" | "number"))
+        });
+        read.first().is_some_and(|new| {
+            let bits = match new.schema.get("format").and_then(Value::as_str) {
+                Some("float") => f32::MANTISSA_DIGITS,
+                Some("double") => f64::MANTISSA_DIGITS,
+                _ => return false,
+            };
+            most.max(-least) > 1 << bits
+        })
+    };
+    let all = places::all(&older.writes, &|_| true);
+    let rounded = all
+        .iter()
+        .filter(|old| type_of(&old.schema) == Some("integer") && is_rounded(old));
+    let why = "the new float would round a large integer; convert it";
+    rounded
+        .map(|old| Incompatibility::new(&old.path, why.to_owned()))
+        .collect()
 }
 
 /// Renames and drops the fields within the schema of the value at `path`. Other values may share a definition, so it is copied.

@@ -45,17 +45,20 @@ pub(super) fn declared_code(declarations: &[Declaration]) -> (Vec<String>, bool)
 
 /// Lists the code of the first declared type. `found` is the custom code that probing has revealed.
 ///
-/// Also returns the paths of the code that may reject or rewrite a value which its schema allows.
+/// Also returns the paths of the code that may reject or rewrite a value which its schema allows. A `DateTime<Utc>` is no such code at a
+/// path that `is_time`, where it gets valid times.
 pub(super) fn inventory(
     declarations: &[Declaration],
     visits: &[Visit],
     found: BTreeSet<Custom>,
+    is_time: &dyn Fn(&str) -> bool,
 ) -> (Inventory, Vec<String>) {
     let mut walk = Walk::through(declarations, visits);
     let suspects = walk
         .suspects
         .iter()
-        .filter(|site| site.is_known() && !name::is_plain(&site.code));
+        .filter(|site| site.is_known() && !name::is_plain(&site.code))
+        .filter(|site| !(site.code == "Utc" && is_time(&site.field)));
     let code = walk.inventory.sites.iter().filter(|site| {
         matches!(site.kind, Code::Deserialize | Code::Serialize) && site.origin != Origin::Alias
     });

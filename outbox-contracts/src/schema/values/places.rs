@@ -1,5 +1,7 @@
 //! Lists the values that a schema describes, each with a small payload that contains it.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::sample::{MOST_VALUES, size, smallest};
@@ -71,15 +73,29 @@ impl Place {
 
     /// Returns the place in a payload that has the optional fields of its object too.
     pub(in crate::schema) fn with_neighbours(&self, places: &[Self]) -> Self {
-        let mut whole = self.clone();
-        for other in places.iter().filter(|other| {
+        let is_in_variant = |other: &&Self| {
             other
                 .variants
                 .iter()
                 .all(|(tag, name)| self.variants.get(tag) == Some(name))
-        }) {
-            if let Some((parent, name)) = other.pointer.rsplit_once('/')
-                && self.pointer.starts_with(&format!("{parent}/"))
+        };
+        let is_around =
+            |field: &String| format!("{}/", self.pointer).starts_with(&format!("{field}/"));
+        // The key of another externally tagged variant is no neighbour, because no alternative has both.
+        let mut neighbours = BTreeSet::new();
+        for object in places.iter().filter(is_in_variant) {
+            let fields = || {
+                properties(&object.schema)
+                    .map(|(name, _)| format!("{}/{}", object.pointer, escaped(name)))
+            };
+            if is_around(&object.pointer) && fields().any(|field| is_around(&field)) {
+                neighbours.extend(fields());
+            }
+        }
+        let mut whole = self.clone();
+        for other in places.iter().filter(is_in_variant) {
+            if neighbours.contains(&other.pointer)
+                && let Some((parent, name)) = other.pointer.rsplit_once('/')
                 && let Some(value) = other.value()
                 && let Some(Value::Object(fields)) = whole.payload.pointer_mut(parent)
             {
