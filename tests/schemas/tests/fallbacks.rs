@@ -484,7 +484,8 @@ fn maps_with_restricted_keys_and_new_optional_rules_need_no_help() {
             }}"#
         )
     };
-    let new = code("note: Option<String>", "#[garde(dive)] fee: Option<Money>");
+    let more = "#[garde(dive)] fee: Option<Money>, times: Option<BTreeMap<u8, chrono::DateTime<chrono::Utc>>>";
+    let new = code("note: Option<String>", more);
     let (result, verdict) = change(&code("", ""), &new, &[Files::Current]).remove(0);
     let output = result.expect("accepted");
     assert!(!output.contains("warning"), "{output}");

@@ -266,7 +266,8 @@ impl Builder {
         let patterns = schema.get("patternProperties").and_then(Value::as_object);
         let patterned = patterns.and_then(|patterns| patterns.values().next());
         // With `deny_unknown_fields`, schemars omits a flattened map, which serde still writes.
-        let omitted = schema.contains_key(KEYS).then_some(&Value::Bool(true));
+        let omitted = (schema.contains_key(KEYS) && type_of(&schema) == Some("object"))
+            .then_some(&Value::Bool(true));
         let entries = patterned
             .or(others(&schema))
             .or(omitted)
