@@ -61,6 +61,10 @@ static SHARED: outbox::Router = outbox::router![one, other, one_in_order, other_
 /// How many rows there are of each kind.
 const ROWS: usize = 1_000;
 
+/// Before the burst, each statement runs often enough for its plan to be cached, with few rows of each kind.
+const WARM_ROUNDS: usize = 7;
+const WARM_ROWS: usize = 20;
+
 async fn no_query_plan_depends_on_table_statistics(_: Db) {
     let server = Server::started_with(&[
         "logging_collector=on",
@@ -110,9 +114,13 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
                 "SET leased_until = ",
                 "remembered_until = coalesce(o.settled_at",
             ];
-            let is_dear = match may_change_none.iter().any(|it| statement.contains(it)) {
-                true => cost.seen > 100.0 * cost.calls + 3.0 * cost.results,
-                false => all && (more_rows || more_blocks) || changes && cost.rows() > 15.0,
+            let is_dear = if may_change_none.iter().any(|it| statement.contains(it)) {
+                cost.seen > 100.0 * cost.calls + 3.0 * cost.results
+            } else if statement.contains("o.id = ANY($9::uuid[])") {
+                // A topic with few dead letters is searched by their ids. That reads all of them, but no other row.
+                cost.seen > cost.calls * (ROWS + WARM_ROUNDS * WARM_ROWS) as f64
+            } else {
+                all && (more_rows || more_blocks) || changes && cost.rows() > 15.0
             };
             if is_dear {
                 dear.push(format!(
@@ -208,9 +216,8 @@ async fn workload(server: &Server, statistics: Statistics) -> (Statistics, Db, i
         relay!(db, ACCOUNTS, judge(); lease(secs(2)), concurrency(10), prefetch(10)).spawn(),
         relay!(db, SHARED, (); concurrency(10), prefetch(10)).spawn(),
     ];
-    // Have all plans cached while the table is almost empty.
-    for round in 0..7 {
-        fill(&db, &format!("warm-{round}"), 20, "").await;
+    for round in 0..WARM_ROUNDS {
+        fill(&db, &format!("warm-{round}"), WARM_ROWS, "").await;
         operate(&application, &format!("warm-{round}")).await;
     }
     handled(&db).await;
