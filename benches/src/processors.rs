@@ -90,15 +90,21 @@ pub fn own_cpu_time() -> Duration {
 /// The time of the threads that a process has now, to the nanosecond.
 #[must_use]
 pub fn precise_cpu_time(process: &str) -> Duration {
+    thread_times(process).map(|(_, time)| time).sum()
+}
+
+/// The id and the time of each thread that a process has now.
+pub fn thread_times(process: &str) -> impl Iterator<Item = (u32, Duration)> + use<> {
     let threads = fs::read_dir(format!("/proc/{process}/task"))
         .into_iter()
         .flatten()
         .flatten();
-    let nanos = threads.filter_map(|thread| {
+    threads.filter_map(|thread| {
+        let id = thread.file_name().to_str()?.parse().ok()?;
         let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
-        stat.split_whitespace().next()?.parse::<u64>().ok()
-    });
-    Duration::from_nanos(nanos.sum())
+        let nanos = stat.split_whitespace().next()?.parse().ok()?;
+        Some((id, Duration::from_nanos(nanos)))
+    })
 }
 
 /// That of a process with its children that still run, such as the sessions of a Postgres.

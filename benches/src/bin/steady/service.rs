@@ -1,8 +1,8 @@
 //! A candidate's processes, with a database of their own.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{collections::BTreeMap, fs, process::Stdio, time::Duration};
 
-use outbox_benches::{Latencies, processors::precise_cpu_time};
+use outbox_benches::{Latencies, processors::thread_times};
 use outbox_tests::{Db, Server};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
@@ -35,6 +35,8 @@ pub(crate) struct Service {
     lines: UnboundedReceiver<String>,
     has_messages: bool,
     orders: usize,
+    /// The last known time of each measured thread. Threads that have ended stay here, so that the sum never falls.
+    threads: BTreeMap<u32, Duration>,
     db: Db,
     _server: Option<Server>,
 }
@@ -81,6 +83,7 @@ impl Service {
             lines,
             has_messages: candidate != "orders-only",
             orders: 0,
+            threads: BTreeMap::new(),
             db,
             _server: server,
         })
@@ -110,13 +113,12 @@ impl Service {
     }
 
     /// The CPU time and the statements of the server so far. SQLite runs in the replicas, and does not count its statements.
-    pub(crate) async fn counters(&self) -> Result<(Duration, f64), Failure> {
+    pub(crate) async fn counters(&mut self) -> Result<(Duration, f64), Failure> {
         let Db::Mysql(db) = &self.db else {
-            let ids = self.replicas.iter().filter_map(Child::id);
-            return Ok((
-                ids.map(|id| precise_cpu_time(&id.to_string())).sum(),
-                f64::NAN,
-            ));
+            for id in self.replicas.iter().filter_map(Child::id) {
+                self.threads.extend(thread_times(&id.to_string()));
+            }
+            return Ok((self.threads.values().sum(), f64::NAN));
         };
         let (pid_file, statements): (String, String) = sqlx::query_as(
             "SELECT CAST(@@pid_file AS CHAR), CAST(variable_value AS CHAR) \
@@ -125,6 +127,7 @@ impl Service {
         .fetch_one(&db.pool)
         .await?;
         let pid = fs::read_to_string(pid_file)?;
-        Ok((precise_cpu_time(pid.trim()), statements.parse()?))
+        self.threads.extend(thread_times(pid.trim()));
+        Ok((self.threads.values().sum(), statements.parse()?))
     }
 }
