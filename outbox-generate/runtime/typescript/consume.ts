@@ -79,7 +79,7 @@ export function verifyWebhook(
     secrets: string | readonly string[],
     headers: Record<string, string | string[] | undefined> | { get(name: string): string | null },
     body: string | Uint8Array,
-    toleranceMs: number = 5 * 60 * 1000,
+    toleranceMs = 300_000,
 ): VerifiedWebhook {
     const keys = [secrets].flat().map((secret) => Buffer.from(/^whsec_([A-Za-z0-9+/]+=*)$/.exec(secret)?.[1] ?? "", "base64"));
     if (keys.length === 0 || keys.some((key) => key.length < 24))
