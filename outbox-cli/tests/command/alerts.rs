@@ -235,6 +235,10 @@ async fn a_failing_handler_raises_an_alert(db: Db) {
             kit.advance(step).await.expect("the clock moves");
         }
         kit.drain().await.expect("drains");
+        // The backoff is random. If it ended during the scrapes, the message would count as due instead of failing.
+        let retry_at = db.ahead(secs(3_600));
+        db.execute(&format!("UPDATE outbox SET available_at = {retry_at}"))
+            .await;
         let labels = json!({"topic": "lab.task"});
         let summary = "Messages of lab.task have been failing for more than two minutes";
         assert_fired(
