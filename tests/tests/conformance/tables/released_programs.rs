@@ -124,7 +124,7 @@ async fn a_released_relay_gets_the_work_of_a_current_one_that_partly_succeeds(db
     fewer_messages_die_than_with_the_latest_release_alone(db, "plain", "partly").await;
 }
 
-/// Runs both fleets at the same time, so that they share any overload. A relay that is too slow to take an offer can cost a message.
+/// A relay that is too slow to take an offer can cost a message in either fleet. So both run at the same time, and no other test does.
 async fn fewer_messages_die_than_with_the_latest_release_alone(db: Db, old: &str, new: &str) {
     const MESSAGES: usize = 300;
     let released = db.empty().await;
