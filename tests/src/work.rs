@@ -29,6 +29,17 @@ impl Db {
         (work, result)
     }
 
+    /// Adds up the status counters of a MySQL or MariaDB server whose names match this `LIKE` pattern. They count the work of all
+    /// clients, so the test needs a server of its own.
+    pub async fn status(&self, names: &str) -> i64 {
+        self.scalar(&format!(
+            "SELECT CAST(SUM(variable_value) AS SIGNED) \
+             FROM /*!80001 performance_schema.global_status */ /*M! information_schema.global_status */ \
+             WHERE variable_name LIKE '{names}'"
+        ))
+        .await
+    }
+
     async fn work(&self) -> Work {
         let counts = match self {
             Self::Postgres(_) => {

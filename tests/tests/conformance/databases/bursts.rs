@@ -124,7 +124,7 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
     let dead = insert(&db, "dead", &[("state", "'dead'")]).await;
     let outbox = db.outbox();
     for n in 0..9 {
-        let before = reads(&db).await;
+        let before = db.status("HANDLER_READ%").await;
         let mut tx = db.begin().await;
         let by_key = MessageRef::dedup_key::<Task>("chosen");
         each!(db, pool => match n {
@@ -147,14 +147,14 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
             _ => drop(outbox.pause(pool, TASK, None).await.expect("pauses")),
         });
         tx.commit().await;
-        let read = reads(&db).await - before;
+        let read = db.status("HANDLER_READ%").await - before;
         assert!(read < 2_000, "call {n} has read {read} rows");
     }
     // The last call paused the topic, so the relay only polls.
     let relay = relay!(db, TASKS, Recorder::succeeding());
-    let before = reads(&db).await;
+    let before = db.status("HANDLER_READ%").await;
     within(LONG, relay.drain()).await.expect("looks");
-    let read = reads(&db).await - before;
+    let read = db.status("HANDLER_READ%").await - before;
     // The manual documents that a poll on these servers can read all waiting rows.
     let most = 2_000
         + if db.is_mysql_before_8_0_28().await {
@@ -164,9 +164,9 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
         };
     assert!(read < most, "a relay that looks has read {read} rows");
     // The statistics read at most 30,000 rows to find that the topic is large. They then count 10,000 per state, and read each twice.
-    let before = reads(&db).await;
+    let before = db.status("HANDLER_READ%").await;
     each!(db, pool => outbox.stats(pool).await).expect("counts");
-    let read = reads(&db).await - before;
+    let read = db.status("HANDLER_READ%").await - before;
     assert!(read < 90_000, "statistics have read {read} rows");
 }
 
@@ -184,19 +184,9 @@ async fn an_ordered_topic_scans_no_retained_rows(_: Db) {
     .await;
     change(&db, &["ann", "bob", "cy"], 1..=3).await;
     let relay = relay!(db, ACCOUNTS, Judge::content());
-    let before = reads(&db).await;
+    let before = db.status("HANDLER_READ%").await;
     let counts = within(LONG, relay.drain()).await.expect("drains");
     assert_eq!(counts.delivered, 9);
-    let read = reads(&db).await - before;
+    let read = db.status("HANDLER_READ%").await - before;
     assert!(read < 16_000, "the drain has read {read} rows");
-}
-
-/// How many rows the server has read so far.
-async fn reads(db: &Db) -> i64 {
-    db.scalar(
-        "SELECT CAST(SUM(variable_value) AS SIGNED) \
-         FROM /*!80001 performance_schema.global_status */ /*M! information_schema.global_status */ \
-         WHERE variable_name LIKE 'HANDLER_READ%'",
-    )
-    .await
 }

@@ -19,16 +19,6 @@ on_every_database! {
     ]
 }
 
-/// Reads a status variable. The value is only meaningful on a server that no other test uses.
-async fn status(db: &Db, name: &str) -> i64 {
-    db.scalar(&format!(
-        "SELECT CAST(SUM(variable_value) AS SIGNED) \
-         FROM /*!80001 performance_schema.global_status */ /*M! information_schema.global_status */ \
-         WHERE variable_name LIKE '{name}'"
-    ))
-    .await
-}
-
 async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
@@ -40,11 +30,11 @@ async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     let id = db.publish(&Task::named("first")).await.id;
     delivered(&db, id).await;
     let start = Instant::now();
-    let before = status(&db, "QUESTIONS").await;
+    let before = db.status("QUESTIONS").await;
     // The server counts this query too, so run it rarely.
     let asked = async || {
         tokio::time::sleep(secs(3)).await;
-        status(&db, "QUESTIONS").await - before
+        db.status("QUESTIONS").await - before
     };
     let asked = eventually(LONG, asked, |asked| *asked >= 20).await;
     let polls = i64::try_from(start.elapsed().as_millis() / 100).expect("a short time");
@@ -55,10 +45,10 @@ async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     // of other routes.
     let cost = async || {
         db.publish_all(&Task::numbered(100)).await;
-        let before = status(&db, "HANDLER_READ%").await;
+        let before = db.status("HANDLER_READ%").await;
         let drained = relay!(db, TASKS, Recorder::succeeding()).drain().await;
         assert_eq!(drained.expect("drains").delivered, 100);
-        status(&db, "HANDLER_READ%").await - before
+        db.status("HANDLER_READ%").await - before
     };
     let alone = cost().await;
     let n = scaled(20_000, 1_000_000);
@@ -86,14 +76,14 @@ async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
         db.execute("ANALYZE TABLE outbox").await;
         db.insert_tasks(TASK, messages).await;
         db.insert_tasks("lab.unknown", messages).await;
-        let asked_before = status(&db, "QUESTIONS").await;
-        let before = status(&db, "HANDLER_READ_RND_NEXT").await;
+        let asked_before = db.status("QUESTIONS").await;
+        let before = db.status("HANDLER_READ_RND_NEXT").await;
         let counts = relay!(db, TASKS, Recorder::succeeding()).drain().await;
         assert_eq!(counts.expect("drains").delivered, messages as u64);
         // Allow for scans of the lists that are passed as JSON, and for the status query itself.
-        let scanned = status(&db, "HANDLER_READ_RND_NEXT").await - before;
+        let scanned = db.status("HANDLER_READ_RND_NEXT").await - before;
         // The end of each list counts as a read too, and a busy machine makes the lists shorter.
-        let statements = status(&db, "QUESTIONS").await - asked_before;
+        let statements = db.status("QUESTIONS").await - asked_before;
         let listed = i64::try_from(messages).expect("a small number") * 4 + statements;
         assert!(
             scanned <= listed + 3_000,
@@ -107,9 +97,9 @@ async fn quick_statistics_do_not_read_the_backlogs_of_many_topics(_: Db) {
     let db = Db::on(&server).await;
     // With fewer topics, `quick` would count all of these rows.
     db.fill_topics("topic", 26, "pending", 26 * 6_000).await;
-    let before = status(&db, "HANDLER_READ_NEXT").await;
+    let before = db.status("HANDLER_READ_NEXT").await;
     let stats = each!(db, pool => db.outbox().stats(pool).quick().await).expect("counts");
-    let read = status(&db, "HANDLER_READ_NEXT").await - before;
+    let read = db.status("HANDLER_READ_NEXT").await - before;
     let due = Vec::from_iter(stats.routes.iter().map(|route| route.due));
     assert_eq!(due, [1_000; 26]);
     assert!(read < 26 * 6_000, "{read} index entries were read");
