@@ -2,7 +2,7 @@
 # The sources of released versions.
 
 # shellcheck disable=SC2034 # scripts/fetch and scripts/semver read it.
-latest_release=54b07c6c
+latest_release=adcc106c
 
 # usage: unpack_release COMMIT FOLDER
 # The release gets today's lock file and the features that all tests share, so that most of its dependencies are already compiled.

@@ -17,7 +17,7 @@ use tokio::{
 use crate::{Ran, bare, program, run_with};
 
 /// The job `released` names the folder of a release, whose generator, schemas and programs then replace the current ones.
-pub(super) fn release() -> Option<PathBuf> {
+fn release() -> Option<PathBuf> {
     env::var_os("OUTBOX_TEST_GENERATOR").map(PathBuf::from)
 }
 

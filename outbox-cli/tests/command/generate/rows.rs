@@ -15,7 +15,7 @@ use sqlx::{AssertSqlSafe, sqlite::SqliteJournalMode};
 
 use super::{
     messages::{Bounced, Changed, Posted, Queued, Tracked},
-    project::{LANGUAGES, Language, Project, read, release, succeeds},
+    project::{LANGUAGES, Language, Project, read, succeeds},
 };
 use crate::{grants::granted, outbox};
 
@@ -158,17 +158,11 @@ async fn generated_code_writes_the_same_rows_as_rust(db: Db) {
     let db = for_node(db).await;
     outbox(&db, &["migrate", "--table", TABLE]).await.ok();
     let mut requests = Vec::new();
-    let keyed = match release() {
-        // The publishers of 0.1.5 take the period as a window, and have no period of zero.
-        Some(_) => vec![
-            json!({ "key": "other", "dedupKey": "é🦀", "dedupWindowMs": 5_000, "expiresInMs": 1_500 }),
-        ],
-        None => vec![
-            json!({ "key": "other", "dedup": { "key": "é🦀", "periodMs": 5_000 }, "expiresInMs": 1_500 }),
-            json!({ "dedup": { "key": "until delivered", "periodMs": 0 } }),
-        ],
-    };
-    for options in [json!({})].into_iter().chain(keyed) {
+    for options in [
+        json!({}),
+        json!({ "key": "other", "dedup": { "key": "é🦀", "periodMs": 5_000 }, "expiresInMs": 1_500 }),
+        json!({ "dedup": { "key": "until delivered", "periodMs": 0 } }),
+    ] {
         requests.push(
             publish::<Posted>(
                 &db,
@@ -244,10 +238,7 @@ fn posted(by: &str, end: &str) -> Value {
 
 async fn generated_code_needs_only_the_grants_of_a_publisher(db: Db) {
     let publisher = granted(&db, "publisher").await.db;
-    let keyed = match release() {
-        Some(_) => json!({ "dedupKey": "once", "dedupWindowMs": 3_600_000 }),
-        None => json!({ "dedup": { "key": "once", "periodMs": 3_600_000 } }),
-    };
+    let keyed = json!({ "dedup": { "key": "once", "periodMs": 3_600_000 } });
     for language in LANGUAGES {
         let project = project(language, &db, "outbox").await;
         let mut service = project.service(Some(&publisher)).await;
