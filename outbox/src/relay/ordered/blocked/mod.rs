@@ -48,6 +48,8 @@ pub(super) struct BlockedKeys<'r> {
 pub(super) struct TopicKeys {
     /// False if the keys have to be listed before the next claim.
     is_listed: bool,
+    /// A claim from a key's queue was empty, so the keys are listed as soon as they have had their rest.
+    is_outdated: bool,
     /// The earliest time for the next routine listing.
     next_listing_at: Option<Instant>,
     /// The keys that were listed as due, but whose queues returned no rows to a claim.
@@ -100,6 +102,7 @@ impl<'r> BlockedKeys<'r> {
         for (n, &topic) in topics.iter().enumerate() {
             self.states[topic].found(&found[n], |key| !busy[n].contains(key));
             self.topics[topic].is_listed = true;
+            self.topics[topic].is_outdated = false;
             self.topics[topic].next_listing_at = Some(next_at);
             let name = self.setup.ordered[topic].name;
             let dead = found[n]
@@ -122,7 +125,7 @@ impl<'r> BlockedKeys<'r> {
 
 impl TopicKeys {
     pub(super) fn needs_listing(&self) -> bool {
-        !self.is_listed
+        !self.is_listed || (self.is_outdated && self.may_list_again())
     }
 
     pub(super) fn require_listing(&mut self) {
@@ -155,8 +158,11 @@ impl TopicKeys {
         };
         // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which. That listing
         // ignores which versions this relay reads, so a key can also be listed and still have nothing to claim.
+        //
+        // Thousands of keys can recover one by one, so the listing may have to wait. Until then, the key's new messages pass through
+        // its queue.
         empty_claim.insert(Instant::now());
-        self.require_listing();
+        self.is_outdated = true;
         true
     }
 
@@ -179,6 +185,20 @@ mod tests {
         topic.asked(&[first, second]);
         topic.sort(&mut keys);
         assert_eq!(keys, [third, first, second]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_recovered_key_is_listed_only_after_the_rest_between_listings() {
+        let rest = Duration::from_secs(5);
+        let mut topic = TopicKeys {
+            is_listed: true,
+            next_listing_at: Some(Instant::now() + rest),
+            ..TopicKeys::default()
+        };
+        topic.had_no_rows(LaneKey::of(Some("a")));
+        assert!(!topic.needs_listing());
+        tokio::time::advance(rest).await;
+        assert!(topic.needs_listing());
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! | state | begins | the relay |
 //! |---|---|---|
 //! | working | with any success | claims as usual |
-//! | failing | with a failure, which starts a [`Series`] | claims as usual, and makes its offers sooner |
+//! | failing | with a failure in a message's first ten attempts, which starts a [`Series`] | claims as usual, and makes its offers sooner |
 //! | stepped back | when four messages of the series have failed while a peer succeeded | releases its lanes, and claims only for trials |
 //!
 //! Trials use no attempts, and come at growing intervals. The relay also resumes if its peers stop succeeding, or leave one of its lanes
@@ -42,6 +42,7 @@ use self::{
     series::{ONSET, Series},
 };
 use crate::{
+    lifecycle::EARLY_ATTEMPTS,
     row::lane::{LANES, LaneKey},
     store::{ALIVE, DbTime, FailingMessages, Participation, RouteReport, traffic::millis},
 };
@@ -162,8 +163,13 @@ impl StepBack {
 
     pub(crate) fn failed(&mut self, call: FailedCall, now: Instant) {
         self.offers.failed(call, now);
-        let series = self.series.get_or_insert_with(|| Series::new(now));
-        series.failed(call, now);
+        if call.attempt <= EARLY_ATTEMPTS {
+            let series = self.series.get_or_insert_with(|| Series::new(now));
+            series.failed(call, now);
+        } else if let Some(series) = &mut self.series {
+            // A message that has failed for so long says nothing about this relay. If it was a trial, that is over.
+            series.end_trial(now);
+        }
         self.update(now);
     }
 

@@ -185,7 +185,7 @@ impl Series {
     }
 
     /// Starts a longer wait, if a trial was due.
-    fn end_trial(&mut self, now: Instant) {
+    pub(super) fn end_trial(&mut self, now: Instant) {
         if let Some(trial) = self.trial.filter(|trial| trial.at <= now) {
             self.wait_for_trial((2 * trial.wait).min(TRIAL_WAITS[1]), now);
         }
