@@ -59,7 +59,7 @@ impl Default for Config {
                 is_ordered: false,
             },
             has_max_attempts: false,
-            grace: Duration::from_secs(30),
+            grace: Duration::from_secs(25),
             prefetch: None,
             prefetch_bytes: 64 << 20,
             keep_delivered: false,

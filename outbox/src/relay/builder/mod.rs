@@ -333,14 +333,15 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Sets how long a shutdown waits for running handlers before it drops them, from zero to 30 days. Default: 30 s.
+    /// Sets how long a shutdown waits for running handlers before it drops them, from zero to 30 days. Default: 25 s, which
+    /// fits into the 30 s that Kubernetes allows. A message that runs in isolation after crashes gets at most 5 s.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// // By default, Kubernetes kills a process 30 s after SIGTERM.
-    /// let relay = outbox::Relay::builder(pool, router).grace(Duration::from_secs(20)).build().await?;
+    /// // By default, Docker kills a process 10 s after SIGTERM.
+    /// let relay = outbox::Relay::builder(pool, router).grace(Duration::from_secs(7)).build().await?;
     /// # Ok(())
     /// # }
     /// ```

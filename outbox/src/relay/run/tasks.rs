@@ -38,6 +38,10 @@ const CLAIM_MARGIN: Duration = Duration::from_millis(1_400);
 /// How long the last outcomes may take to reach the database, and aborted handlers to end.
 const LAST_OUTCOMES: Duration = Duration::from_secs(1);
 
+/// The longest grace period for an isolated run. A SIGKILL during such a run looks like a crash that its message has caused, and would make
+/// it a dead letter. The relay therefore interrupts the call and records that before Docker's 10 s are over.
+const ISOLATED_GRACE: Duration = Duration::from_secs(5);
+
 /// The result of a run's claiming phase. At this point its handlers have finished or have been cancelled.
 struct Claimed {
     result: Result<(), Error>,
@@ -251,7 +255,11 @@ impl Run {
             }
         }
         let stopped_at = Instant::now();
-        let grace_over = stopped_at + self.context.setup.config.grace;
+        let mut grace = self.context.setup.config.grace;
+        if self.admission.in_flight.has_isolated() {
+            grace = grace.min(ISOLATED_GRACE);
+        }
+        let grace_over = stopped_at + grace;
         let result = match ended {
             Some(result) => result,
             None => tokio::select! {
