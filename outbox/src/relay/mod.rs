@@ -144,7 +144,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
     ) -> Result<Counts, Error> {
         let stop = CancellationToken::new();
         let _stop_if_dropped = stop.clone().drop_guard();
-        let common = Common::new(&self.setup.config, Arc::default(), stop.clone());
+        let common = Common::new(&self.setup, Arc::default(), stop.clone());
         let mut warning = WarnIfDropped(Some(common.clone()));
         let mut run = spawn(&self.setup, self.many.as_ref(), Mode::Serve, common);
         tokio::select! {
@@ -259,7 +259,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         stop: CancellationToken,
         counters: Arc<Counters>,
     ) -> JoinHandle<Result<Counts, Error>> {
-        let common = Common::new(&self.setup.config, counters, stop);
+        let common = Common::new(&self.setup, counters, stop);
         spawn(&self.setup, self.many.as_ref(), mode, common)
     }
 }

@@ -105,8 +105,8 @@ pub(crate) struct AnyEntry {
     pub(crate) oldest: u32,
     /// The number of the state that the entry runs with.
     pub(crate) module: usize,
-    /// The first topic of the entry's enum, if the variants share one `concurrency` and `rate`.
-    pub(crate) limited_with: Option<&'static str>,
+    /// The first topic of the entry's enum, or its own. The variants of an enum have one handler.
+    pub(crate) first_topic: &'static str,
 }
 
 /// How a relay delivers the messages of an entry.
@@ -177,14 +177,13 @@ impl AnyEntry {
             crate_name: None,
             oldest: info.lineage.oldest(),
             module: 0,
-            limited_with: None,
+            first_topic: info.topic,
         }
     }
 
     /// The entry for the message at `index` of a handler or forward.
     fn of_message(listed: &EntryInfo, index: usize, policy: Policy, mut work: Work) -> Self {
         let info = listed.get(index);
-        let shares_limits = policy.concurrency.is_some() || policy.rate.is_some();
         if let Work::Many(Callee::Sink(exit)) = &mut work {
             // An invalid message must not be forwarded.
             exit.examine = info.reads.unwrap_or(exit.examine);
@@ -196,7 +195,7 @@ impl AnyEntry {
             crate_name: None,
             oldest: info.lineage.oldest(),
             module: 0,
-            limited_with: shares_limits.then(|| listed.types.get(0).topic),
+            first_topic: listed.types.get(0).topic,
         }
     }
 

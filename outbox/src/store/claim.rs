@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use serde::Deserialize;
 use uuid::Uuid;
 
 use super::{Address, DbTime, row::Columns};
@@ -278,6 +279,8 @@ pub(crate) struct Claimed {
     pub(crate) headers: Option<String>,
     /// The number of attempts, including this claim.
     pub(crate) attempts: u32,
+    /// Read it with [`Claimed::last_failure`].
+    pub(super) last_failure: Option<Box<LastFailure>>,
     /// The row's `unsettled` before this claim. A release restores it.
     pub(crate) unsettled_before: u32,
     pub(crate) created_at: DbTime,
@@ -291,13 +294,29 @@ pub(crate) struct Claimed {
     pub(crate) address: Option<Address>,
 }
 
+/// The last entry in a row's `errors`.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct LastFailure {
+    pub(crate) text: String,
+    /// The call kept its slot for a long time before it failed.
+    #[serde(default, rename = "hung")]
+    pub(crate) has_hung: bool,
+}
+
+impl LastFailure {
+    /// Plain SQL can store any JSON in `errors`, so an entry of another shape is ignored.
+    pub(super) fn parse(entry: Option<String>) -> Option<Box<Self>> {
+        serde_json::from_str(&entry?).ok()
+    }
+}
+
 impl Claimed {
     /// The index of the column with the current time.
-    pub(super) const NOW: usize = 12;
+    pub(super) const NOW: usize = 13;
 
     /// Reads claimed rows and sorts them into claim order, which RETURNING does not preserve. The columns are `id`, `key`,
     /// `payload`, `headers`, `attempts`, `created_at`, `available_at`, `message_id`, `expires_from`, `expires_after_ms`, `on_expiry`,
-    /// `dedup_window_ms`, and the current time.
+    /// `dedup_window_ms`, the last entry of `errors`, and the current time.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
         let mut claimed = Vec::with_capacity(rows.len());
         for row in rows {
@@ -305,6 +324,16 @@ impl Claimed {
         }
         claimed.sort_by_cached_key(Self::place);
         Ok(claimed)
+    }
+
+    /// How the previous attempt failed. A redriven message keeps its errors, but has no previous attempt.
+    pub(crate) fn last_failure(&self) -> Option<&LastFailure> {
+        self.last_failure.as_deref().filter(|_| self.attempts > 1)
+    }
+
+    /// Whether the previous attempt has hung.
+    pub(crate) fn has_hung(&self) -> bool {
+        self.last_failure().is_some_and(|failure| failure.has_hung)
     }
 
     /// The size of the payload and the headers. The fragment `bytes` computes it in SQL.
@@ -337,6 +366,7 @@ impl Claimed {
             payload: payload.ok().flatten().unwrap_or_default(),
             headers: headers.unwrap_or_default(),
             attempts: row.count(4)?,
+            last_failure: LastFailure::parse(row.maybe_text(12)?),
             unsettled_before: 0,
             created_at: row.time(5)?,
             unreadable,

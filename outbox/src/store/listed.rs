@@ -1,4 +1,4 @@
-//! Claims by a list of ids, used when the database rejects a claim without naming the row that caused the error.
+//! Claims by a list of ids. They find the row that makes the database reject a claim, and the newest rows for a trial.
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -6,12 +6,22 @@ use uuid::Uuid;
 use super::{Claim, Reclaimed};
 use crate::lifecycle::Retry;
 
-/// The operations with which a relay finds the row that makes a claim fail.
+/// Which rows of a route to list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listing {
+    /// Those that a claim would take, in its order.
+    Due,
+    /// Those that a reclaim would take, in its order.
+    Expired,
+    /// The due rows that have never been tried, newest first. Only the newest 10,000 due rows are searched.
+    NewestUntried,
+}
+
+/// The operations with which a relay chooses the rows of a claim itself.
 #[async_trait]
 pub(crate) trait ListedClaims {
-    /// Returns the ids of the rows that a claim would take, or that a reclaim would take if `expired` is true. The ids are in claim
-    /// order, and watermarks are ignored. No other column is read.
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error>;
+    /// Returns the ids of up to `claim.limit` rows. Watermarks are ignored, and no column is read that could be unreadable.
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error>;
 
     /// Claims or reclaims these rows, which must be either all due or all expired. The rows are chosen by `ids` alone, not by the
     /// route or the limits of `claim`.

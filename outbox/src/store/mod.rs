@@ -129,7 +129,7 @@ pub(crate) use self::{
     catalog::{
         AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,
     },
-    claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
+    claim::{Claim, Claimed, Claims, LastFailure, Probe, Reclaimed, Watermark, Withheld},
     credentials::Provider,
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},
@@ -144,7 +144,7 @@ pub(crate) use self::{
         BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
         OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
     },
-    listed::ListedClaims,
+    listed::{ListedClaims, Listing},
     migrate::{Version, check_format, check_history, check_stopped, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
     pool::{Handle, connect_briefly},

@@ -163,12 +163,6 @@ pub(crate) trait Session:
         db.report_outage(unavailable, left).await
     }
 
-    /// The text of a row's last counted failure.
-    async fn last_error(&mut self, id: Uuid) -> Result<Option<String>, sqlx::Error> {
-        let db = self.executor(Access::Read).await?;
-        db.last_error(id).await
-    }
-
     /// Records that a claimed row of an ordered topic is about to have its isolated run, so that a crash counts against it.
     async fn mark_isolated(&mut self, lease: LeaseId) -> Result<(), sqlx::Error> {
         let db = self.executor(Access::Write).await?;

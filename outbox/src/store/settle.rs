@@ -122,6 +122,7 @@ pub(crate) struct FailureText {
     stored: String,
     /// The length in bytes of the prefix that may be logged.
     logged: usize,
+    has_hung: bool,
 }
 
 impl FailureText {
@@ -130,6 +131,7 @@ impl FailureText {
         Self {
             logged: error.len(),
             stored: error + unlogged,
+            has_hung: false,
         }
     }
 
@@ -138,7 +140,17 @@ impl FailureText {
         Self {
             stored: format!("{start}{}", self.stored),
             logged: start.len() + self.logged,
+            ..self
         }
+    }
+
+    /// Sets the entry's flag `hung`, which the next claim returns in [`LastFailure`](super::LastFailure).
+    pub(crate) fn hung(self, has_hung: bool) -> Self {
+        Self { has_hung, ..self }
+    }
+
+    pub(super) fn has_hung(&self) -> bool {
+        self.has_hung
     }
 
     /// The text for the message's row.
@@ -253,6 +265,11 @@ impl<'a> RowChange<'a> {
     /// The entry's field `without_detail`.
     pub(super) fn without_detail(&self) -> Option<&'a str> {
         self.error?.without_detail()
+    }
+
+    /// Whether the entry gets the flag `hung`.
+    pub(super) fn has_hung(&self) -> bool {
+        self.error.is_some_and(FailureText::has_hung)
     }
 }
 

@@ -24,9 +24,9 @@ use crate::{
     store::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
         KeptLane, LaneId, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
-        ListenerFactory, Migrated, MissingPrivileges, OrderedClaim, OrderedFanOut, OrderedRow,
-        Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
-        Settlement, Settles, Store, Uses, Version, Watermark,
+        ListenerFactory, Listing, Migrated, MissingPrivileges, OrderedClaim, OrderedFanOut,
+        OrderedRow, Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus,
+        Session, Settlement, Settles, Store, Uses, Version, Watermark,
     },
 };
 
@@ -305,9 +305,9 @@ impl Lanes for RiggedSession {
 
 #[async_trait]
 impl ListedClaims for RiggedSession {
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error> {
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error> {
         match &self.rigged.only {
-            None => self.session.list(claim, expired).await,
+            None => self.session.list(claim, listing).await,
             Some(only) => Ok(vec![only.id]),
         }
     }

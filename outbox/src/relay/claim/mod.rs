@@ -6,10 +6,12 @@
 //! * `unprobed` skips the probe if a notification has named the route, or if the route has a backlog.
 //! * `together` claims from several quiet routes in one statement, and `parallel` from a large backlog on two connections.
 //! * `paused` and `held_back` track the routes that are paused, or whose handlers are at their limits.
+//! * `newest` claims the newest message for a trial during an outage.
 //! * `one_by_one` finds the row that makes a claim fail.
 
 mod fetch;
 mod held_back;
+mod newest;
 mod one_by_one;
 mod parallel;
 mod paused;
@@ -17,7 +19,7 @@ mod start;
 mod together;
 mod unprobed;
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{collections::HashSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -50,6 +52,9 @@ use crate::{
     store::{DbTime, Fault},
 };
 
+/// A full relay sends no probe. After this time, it assumes that the batches or prefetched rows of one handler hang.
+const LONGEST_FULL: Duration = Duration::from_secs(1);
+
 /// Claims until the relay is stopped. In a drain, returns when nothing is left to claim.
 pub(super) async fn run(
     run: &RunContext,
@@ -75,6 +80,8 @@ pub(super) async fn run(
         connection: run.connection(config.store_timeout).reporting_moves(),
         watch: Watch::new(&run.setup, wake),
         has_large_backlog: false,
+        is_stuck: false,
+        oldest_goes_next: HashSet::new(),
         apart_until: Instant::now(),
         round: Round::new(run.setup.one_of_many.is_some()),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),
@@ -104,6 +111,10 @@ struct Claimer<'a> {
     watch: Watch<'a>,
     /// The previous claim was large, and left rows behind.
     has_large_backlog: bool,
+    /// The relay has been full for [`LONGEST_FULL`]. Until it has room again, it claims for the handlers that have few rows in flight.
+    is_stuck: bool,
+    /// The routes whose last trial was meant for their newest message.
+    oldest_goes_next: HashSet<usize>,
     /// After a claim from several routes has failed, each route gets its own claims until this time.
     apart_until: Instant,
     round: Round,
@@ -149,10 +160,18 @@ impl Poller for Claimer<'_> {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;
             Ok(Step::Again)
         } else if self.has_room() {
+            self.is_stuck = false;
+            self.probe_or_claim().await
+        } else if self.is_stuck {
             self.probe_or_claim().await
         } else {
-            let freed = self.admission.in_flight.left(|| !self.has_room());
-            run.stop.run_until_cancelled(freed).await;
+            let may_get_stuck = run.mode == Mode::Serve && run.setup.handlers() > 1;
+            self.is_stuck = tokio::select! {
+                biased;
+                () = run.stop.cancelled() => false,
+                () = self.admission.in_flight.left(|| !self.has_room()) => false,
+                () = tokio::time::sleep(LONGEST_FULL), if may_get_stuck => true,
+            };
             Ok(Step::Again)
         }
     }
@@ -232,7 +251,7 @@ impl Claimer<'_> {
             handler,
             capacity,
             prefetch,
-            unordered_in_flight: self.admission.in_flight.unordered(),
+            in_flight: served.limiter.held(),
             due_routes: match found {
                 Found::Due(_) => due_routes,
                 Found::Expired(_) => 1,
@@ -298,6 +317,9 @@ impl Claimer<'_> {
             found if self.refused.has(found) => {
                 self.unprobed.require_probe();
                 self.claim_one_by_one(found, &inputs, alone).await
+            }
+            Found::Due(route) if self.is_newest_next(route) => {
+                self.claim_newest(route, &inputs).await
             }
             Found::Due(route) => self.claim_due(route, &inputs).await,
             Found::Expired(route) => self.reclaim(route, &inputs, alone).await,

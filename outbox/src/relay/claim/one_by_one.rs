@@ -25,7 +25,7 @@ use crate::{
         },
         support::log_limit::LogLimiter,
     },
-    store::{Claim, Probe},
+    store::{Claim, Listing, Probe},
 };
 
 /// The most refused claims for one route in a round. If the route reaches this limit without a claimed row, it is backed off.
@@ -135,9 +135,12 @@ impl Claimer<'_> {
         let behind = self.refused.of.get(&found).map_or(0, |of| of.known.len());
         let (mut claim, _) = self.request(found.route(), inputs);
         claim.limit = u32::try_from(rows + behind).unwrap_or(u32::MAX);
-        let expired = matches!(found, Found::Expired(_));
+        let listing = match found {
+            Found::Due(_) => Listing::Due,
+            Found::Expired(_) => Listing::Expired,
+        };
         let listed = with_session!(self.connection, "claiming messages", |session| session
-            .list(&claim, expired))?;
+            .list(&claim, listing))?;
         let all = listed.len() < claim.limit as usize;
         let Some(of) = self.refused.of.get_mut(&found) else {
             return Ok(0);
@@ -159,8 +162,7 @@ impl Claimer<'_> {
         {
             let reserved = self.admission.budgets[found.route()].reserve(1);
             let claim = self.claim_of(found.route(), ids.len().min(reserved.rows), &reserved);
-            // Reading a row's size may be what fails, so each row counts as one of the largest.
-            let most = (claim.bytes as usize / self.run.setup.outbox.settings().max_payload).max(1);
+            let most = self.largest_rows_in(&claim);
             if ids.len() > most {
                 lists.push(ids.split_off(most));
             }
@@ -198,7 +200,12 @@ impl Claimer<'_> {
         Ok(claimed)
     }
 
-    async fn take_listed(
+    /// How many listed rows the claim may take. A list has no sizes, because reading one may be what fails.
+    pub(super) fn largest_rows_in(&self, claim: &Claim) -> usize {
+        (claim.bytes as usize / self.run.setup.outbox.settings().max_payload).max(1)
+    }
+
+    pub(super) async fn take_listed(
         &mut self,
         found: Found,
         claim: &Claim,

@@ -1,11 +1,9 @@
 //! Judges a sink's answers that could mean an outage or a fault of the message, such as a 404 or a timeout.
 
-use uuid::Uuid;
-
-use super::{Deliveries, rows::CallRows};
+use super::{Deliveries, leased::Leased, rows::CallRows};
 use crate::{
     handler::Failed,
-    relay::{connection::with_session, scheduler::availability::Admitted, setup::served::Served},
+    relay::{scheduler::availability::Admitted, setup::served::Served},
     store::Verdict,
 };
 
@@ -14,7 +12,7 @@ const BLAMED: &str = "the destination accepts other messages, but not this one: 
 
 impl Deliveries {
     /// Settles a message that got an ambiguous answer. `was_alone` is true if the call had no other message.
-    pub(super) async fn settle_ambiguous(
+    pub(super) fn settle_ambiguous(
         &self,
         served: &Served,
         rows: &mut CallRows,
@@ -26,8 +24,7 @@ impl Deliveries {
             return;
         };
         let id = row.leased.row.id;
-        let attempt = row.leased.row.attempts;
-        let was_blamed = was_alone && attempt > 1 && self.was_blamed(id).await;
+        let was_blamed = row.leased.was_blamed();
         let postponed = served
             .availability
             .ambiguous(admitted, id, was_alone, was_blamed);
@@ -52,12 +49,12 @@ impl Deliveries {
             },
         });
     }
+}
 
-    /// Whether the message was blamed for its last counted failure. If its row cannot be read, it is not blamed this time.
-    async fn was_blamed(&self, id: Uuid) -> bool {
-        let mut connection = self.connection.lock().await;
-        let last = with_session!(connection, "reading a message's errors", |session| session
-            .last_error(id));
-        matches!(last, Ok(Some(text)) if text.starts_with(BLAMED))
+impl Leased {
+    /// Whether the message was blamed for its last counted failure.
+    pub(super) fn was_blamed(&self) -> bool {
+        let failure = self.row.last_failure();
+        failure.is_some_and(|failure| failure.text.starts_with(BLAMED))
     }
 }

@@ -9,6 +9,7 @@ use crate::{
 /// A batch that still has room.
 struct Open {
     attempt: u32,
+    is_limited: bool,
     bytes: usize,
     rows: Vec<Joining>,
 }
@@ -17,7 +18,7 @@ struct Open {
 ///
 /// When a handler's whole call fails, the relay can't tell which message caused it. A handler's batch therefore contains only messages
 /// with the same attempt number, and batches shrink with each attempt. A sink answers for each message, so it needs neither rule.
-/// A trial, and a message that got an ambiguous answer, have a call of their own.
+/// A trial, and a message that got an ambiguous answer, have a call of their own. Messages that have hung share none with others.
 pub(super) fn grouped(
     served: &Served,
     rows: impl IntoIterator<Item = Joining>,
@@ -26,7 +27,7 @@ pub(super) fn grouped(
     let mut groups = Vec::new();
     let mut open = Vec::<Open>::new();
     for row in rows {
-        if served.availability.goes_alone(row.leased.row.id) {
+        if served.availability.goes_alone(row.leased.row.id) || row.leased.was_blamed() {
             groups.push(vec![row]);
             continue;
         }
@@ -35,10 +36,14 @@ pub(super) fn grouped(
             (false, attempt) => (attempt, served.retry.batch_size(attempt, served.batch)),
         };
         let bytes = row.leased.row.payload.len();
-        let at = open.iter().position(|group| group.attempt == attempt);
+        let is_limited = row.leased.is_limited();
+        let at = open
+            .iter()
+            .position(|group| (group.attempt, group.is_limited) == (attempt, is_limited));
         let at = at.unwrap_or_else(|| {
             open.push(Open {
                 attempt,
+                is_limited,
                 bytes: 0,
                 rows: Vec::new(),
             });

@@ -64,12 +64,20 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let route = first.route;
     let attempt = first.row.attempts;
     let served = &deliveries.run.setup.served[route];
+    let hangs = first.is_limited().then_some(first.hangs);
     let mut overdue = pin!(first.overdue());
     let mut rows = CallRows::new(rows);
     let messages = rows.keep(|row| row.leased.expired().map_or(Ok(()), Err));
     if messages == 0 {
         return;
     }
+    let _allowed = match hangs {
+        Some(hangs) => match deliveries.admit_marked(served, hangs).await {
+            None => return rows.settle_all(|leased| leased.put_off()),
+            allowed => allowed,
+        },
+        None => None,
+    };
     let messages = u32::try_from(messages).unwrap_or(u32::MAX);
     let start = served.limiter.start(&deliveries.slots, messages);
     tokio::pin!(start);
@@ -97,7 +105,10 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let delay = rows.all[first]
         .as_ref()
         .map(|row| row.leased.delay(now - row.claimed_at));
-    let Some(admitted) = served.availability.admit(now) else {
+    let has_hung = rows.all[first]
+        .as_ref()
+        .is_some_and(|row| row.leased.row.has_hung());
+    let Some(admitted) = served.availability.admit(now, has_hung) else {
         return rows.release_all();
     };
     if admitted.is_trial() {
@@ -189,7 +200,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         }
     }
     for answer in std::mem::take(&mut rows.ambiguous) {
-        Box::pin(deliveries.settle_ambiguous(served, &mut rows, &admitted, answer, is_alone)).await;
+        deliveries.settle_ambiguous(served, &mut rows, &admitted, answer, is_alone);
     }
     let failed = match ended {
         Ended::Returned => Failed::retry("the sink did not answer for this message".to_owned()),
@@ -228,6 +239,7 @@ fn examined(
     answers: &mpsc::UnboundedSender<Answer>,
 ) -> Vec<CallItem> {
     let mut messages = Vec::with_capacity(rows.all.len());
+    let now = Instant::now();
     for number in 0..rows.all.len() {
         let Some(Joining {
             leased,
@@ -249,7 +261,7 @@ fn examined(
             continue;
         }
         let is_handler = matches!(callee, Callee::Handler(_));
-        let delivery = leased.begins(*claimed_at, std::mem::take(headers), is_handler);
+        let delivery = leased.begins(*claimed_at, now, std::mem::take(headers), is_handler);
         *of_handler = is_handler.then(|| delivery.clone());
         messages.push(CallItem {
             delivery,

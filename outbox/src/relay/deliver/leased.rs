@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, time::Instant};
 use uuid::Uuid;
 
-use super::{Deliveries, expiry::Expiring, user_code::out_of_time};
+use super::{Deliveries, expiry::Expiring, hangs::hangs_of, user_code::out_of_time};
 use crate::{
     cause::SOURCE_ID,
     handler::{Delivery, DeliveryParts, PoolUser, Position, Settles, lease::Lease},
@@ -51,6 +51,10 @@ pub(crate) struct Leased {
     /// Set only in an order group.
     pub(crate) place: Option<Arc<Place>>,
     pub(super) expiring: Option<Box<Expiring>>,
+    /// See [`hangs_of`].
+    pub(super) hangs: u32,
+    /// Set from the start of the message's call until its verdict.
+    pub(super) call_began: Option<Instant>,
     /// Set together with the verdict of a call.
     pub(super) attempt_end: AttemptEnd,
     /// The message expired and was not attempted.
@@ -103,6 +107,8 @@ impl Leased {
             deliveries: Arc::clone(deliveries),
             route,
             expiring: Expiring::of(&row).map(Box::new),
+            hangs: hangs_of(served, &row),
+            call_began: None,
             attempt_end: AttemptEnd::Neutral,
             has_expired: false,
             waits_in_group: false,
@@ -252,12 +258,14 @@ impl Leased {
     pub(crate) fn begins(
         &mut self,
         claimed_at: Instant,
+        now: Instant,
         mut headers: BTreeMap<String, String>,
         is_handler: bool,
     ) -> Delivery {
         let success = self.success();
         let name = self.served().display_name;
-        meter::started(name, || self.delay(claimed_at.elapsed()));
+        self.call_began = Some(now);
+        meter::started(name, || self.delay(now - claimed_at));
         if is_handler {
             // A handler may pass its headers on to a message with another expiry.
             headers.remove(EXPIRES_AT);

@@ -1,8 +1,8 @@
 //! Takes a claimed row to its recorded outcome: runs the handler, and settles the row.
 //!
 //! `dispatch` starts the rows of a claim. `run_handler` runs a handler for one message, and `call` runs a sink or a batch handler. Both
-//! make the `checks` first, and turn the result into a `verdict`. `settle` records verdicts in batches, at the times that `pace`
-//! decides, and `report` then counts each attempt.
+//! make the `checks` first, put off the retries that `hangs` has no room for, and turn the result into a `verdict`. `settle` records
+//! verdicts in batches, at the times that `pace` decides, and `report` then counts each attempt.
 
 mod ambiguous;
 mod batches;
@@ -10,6 +10,7 @@ pub(super) mod call;
 mod checks;
 pub(super) mod dispatch;
 mod expiry;
+mod hangs;
 pub(super) mod leased;
 mod outage;
 mod pace;

@@ -10,6 +10,7 @@ use crate::{
     meter,
     relay::{
         scheduler::step_back::{FailedCall, Subject},
+        setup::served::Served,
         state::{
             context::RunContext,
             in_flight::{InFlight, Ticket},
@@ -182,6 +183,19 @@ impl Reporter {
             if self.losses.allow("lost leases") {
                 tracing::warn!(id = %ticket.lease.message, topic, "lease lost: the outcome of this delivery is not recorded, and the message may be delivered again");
             }
+        }
+    }
+
+    /// Reports that a retry was put off, because too many calls of its handler hang.
+    pub(super) fn put_off(&self, served: &Served) {
+        let topic = served.display_name;
+        if self.run.setup.health_state.handlers.warns_of_put_off(topic) {
+            let handler = served.handler;
+            tracing::warn!(
+                topic,
+                handler,
+                "retries keep hanging, so some are delayed to leave room for other messages"
+            );
         }
     }
 

@@ -56,6 +56,14 @@ async fn try_once(
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
     }
+    let _allowed = if leased.is_limited() {
+        match Box::pin(deliveries.admit_marked(served, leased.hangs)).await {
+            None => return End::Verdict(leased.put_off()),
+            allowed => allowed,
+        }
+    } else {
+        None
+    };
     // A key with many messages must not monopolize its thread.
     consume_budget().await;
     let mut slots = served.limiter.start_now(&deliveries.slots);
@@ -85,7 +93,7 @@ async fn try_once(
         Ok(headers) => headers,
         Err(verdict) => return End::Verdict(verdict),
     };
-    let Some(admitted) = served.availability.admit(now) else {
+    let Some(admitted) = served.availability.admit(now, leased.row.has_hung()) else {
         return End::Verdict(leased.release());
     };
     if let Err(verdict) = leased.open_payload(served, &admitted) {
@@ -104,7 +112,7 @@ async fn try_once(
     } else {
         span.clone()
     };
-    let delivery = leased.begins(claimed_at, headers, true);
+    let delivery = leased.begins(claimed_at, now, headers, true);
     let cancelled = delivery.clone();
 
     // Decoding also runs user code: `Deserialize`, the validation rules and `FromRef`.

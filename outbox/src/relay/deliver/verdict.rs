@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
-use super::{Deliveries, leased::Leased};
+use super::{Deliveries, hangs::CallEnd, leased::Leased};
 use crate::{
     decode::Undecodable,
     handler::{Decision, Failed, Outcome},
@@ -58,10 +58,12 @@ impl Deliveries {
         match outcome.0 {
             // This verdict applies only if the transaction has not committed; see `AttemptEnd::Undecided`.
             Ok(()) if leased.lease.is_in_tx() => {
+                leased.call_ended(CallEnd::Succeeded);
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
                 self.failed(served, leased, &failed, chance())
             }
             Ok(()) => {
+                leased.call_ended(CallEnd::Succeeded);
                 leased.attempt_end = AttemptEnd::Succeeded;
                 leased.success()
             }
@@ -128,6 +130,7 @@ impl Deliveries {
     ) -> Verdict {
         let operation = Operation::Delivering(served.name);
         self.run.setup.health_state.note(operation, Err(&why));
+        leased.call_ended(CallEnd::Unavailable);
         leased.attempt_end = AttemptEnd::Failed(AttemptFailure::Outage(delay));
         // A peer need not wait for the end of this relay's outage.
         leased.uncounted(
@@ -151,6 +154,7 @@ impl Deliveries {
         let text = leased.error_text(&failed.text, failed.detail.as_deref());
         let attempt = leased.row.attempts;
         if let Some(delay) = failed.postponed_by {
+            leased.call_ended(CallEnd::PostponedByHandler);
             return Verdict::PostponedByHandler {
                 key: leased.key,
                 // An isolated run can be granted beyond the last attempt.
@@ -159,6 +163,7 @@ impl Deliveries {
                 text: text.after(POSTPONED),
             };
         }
+        let text = text.hung(leased.call_ended(CallEnd::Failed));
         let delay = served.retry.after_failure(attempt, failed.decision, chance);
         leased.counted(match delay {
             Some(delay) => Verdict::Retry { delay, text },
@@ -197,7 +202,7 @@ impl Leased {
         match self.row.attempts < self.retry().max_attempts || self.retry().max_attempts == 1 {
             true => Verdict::Retry {
                 delay,
-                text: INTERRUPTED.to_owned().into(),
+                text: FailureText::from(INTERRUPTED.to_owned()).hung(self.hangs > 0),
             },
             false => self.uncounted(delay, INTERRUPTED.to_owned()),
         }

@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Counts, Mode,
-    builder::config::Config,
     deliver::Deliveries,
     ordered::deliver::OrderedDeliveries,
     scheduler::{memory::Budget, slots::Slots},
@@ -44,9 +43,10 @@ pub(super) struct Common {
 }
 
 impl Common {
-    pub(super) fn new(config: &Config, counters: Arc<Counters>, stop: CancellationToken) -> Self {
+    pub(super) fn new(setup: &Setup, counters: Arc<Counters>, stop: CancellationToken) -> Self {
+        let config = &setup.config;
         Self {
-            slots: Arc::new(Slots::new(config.concurrency)),
+            slots: Arc::new(Slots::new(config.concurrency, setup.handlers())),
             budget: Budget::new(config.prefetch_bytes),
             permits: Arc::new(SharedPermits::new(config.lease)),
             counters,

@@ -20,7 +20,7 @@ use crate::{
         fan_out,
         ordered::{deliver::gate, holder},
         receive,
-        state::{activity::Task, admission::Admission},
+        state::activity::Task,
         support::{spawn_boxed, unwrapped},
         upkeep::{peers, purge, renew, stranded},
         wake::{in_process, listener},
@@ -86,11 +86,8 @@ impl Run {
             settle::run(&run.context, in_flight, reporter, outcomes, &run.done).boxed()
         });
         let renewer = self.spawn(|run| {
-            let Admission {
-                in_flight, peers, ..
-            } = &run.admission;
             let tallies = &run.deliveries.reporter.tallies;
-            renew::run(&run.context, in_flight, peers, tallies, &run.done).boxed()
+            renew::run(&run.context, &run.admission, tallies, &run.done).boxed()
         });
         let mut helpers = self.serving_tasks();
         let (drained, lanes) = oneshot::channel();

@@ -15,7 +15,10 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::blame::{Answer, Attempt, Blame, Finding};
+use super::{
+    allowance::HANGS_AFTER,
+    blame::{Answer, Attempt, Blame, Finding},
+};
 
 /// The first wait of an outage. The wait doubles after each failed trial, up to `LONGEST_WAIT`.
 pub(crate) const FIRST_WAIT: Duration = Duration::from_millis(250);
@@ -48,8 +51,8 @@ pub(crate) struct Availability {
 struct Outage {
     /// The most recent wait, or `None` if there is no outage.
     wait: Option<Wait>,
-    /// The first trial of a round is running.
-    on_trial: bool,
+    /// The first trial of a round, while it is running.
+    trial: Option<Trial>,
     /// How many trials the next round has besides its first.
     further_trials: usize,
     /// The trials that the last round has not used. They can be used during the wait, so that a new message is tried at once.
@@ -61,6 +64,14 @@ struct Outage {
     blame: Blame,
     /// A wait that has not yet been reported to the other relays.
     unreported: Option<UnreportedWait>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Trial {
+    began: Instant,
+    /// Its message may be the only one that hangs, because it has hung before, or because the outage concerns only some messages. The
+    /// next round then does not wait for its timeout.
+    may_hang: bool,
 }
 
 /// The end of a wait and its reason, to be reported to the other relays.
@@ -124,21 +135,34 @@ impl Outage {
     }
 
     fn may_open_round(&self, wait: Wait, now: Instant) -> bool {
-        !self.on_trial && wait.left(now).is_zero()
+        self.trial.is_none_or(|trial| trial.may_hang) && self.left(wait, now).is_zero()
+    }
+
+    /// The time until the next round, unless that has to wait for the end of a trial.
+    fn left(&self, wait: Wait, now: Instant) -> Duration {
+        let hangs_at = self
+            .trial
+            .filter(|trial| trial.may_hang)
+            .map_or(now, |trial| trial.began + HANGS_AFTER);
+        wait.left(now).max(hangs_at.saturating_duration_since(now))
     }
 }
 
 impl Drop for Admitted {
     fn drop(&mut self) {
         if let Some(availability) = &self.trial_of {
-            availability.locked().on_trial = false;
+            availability
+                .locked()
+                .trial
+                .take_if(|trial| trial.began == self.at);
         }
     }
 }
 
 impl Availability {
-    /// Returns permission to call the handler, or `None` if the message has to wait. `at` is the current time.
-    pub(crate) fn admit(self: &Arc<Self>, at: Instant) -> Option<Admitted> {
+    /// Returns permission to call the handler, or `None` if the message has to wait. `at` is the current time, and
+    /// `has_hung` is true if the message's last call has hung.
+    pub(crate) fn admit(self: &Arc<Self>, at: Instant, has_hung: bool) -> Option<Admitted> {
         let mut admitted = Admitted {
             at,
             is_trial: false,
@@ -152,7 +176,10 @@ impl Availability {
         match outage.wait {
             None => {}
             Some(wait) if outage.may_open_round(wait, at) => {
-                outage.on_trial = true;
+                outage.trial = Some(Trial {
+                    began: at,
+                    may_hang: has_hung || outage.blame.is_outage_partial(),
+                });
                 outage.spare_trials = outage.further_trials;
                 admitted.trial_of = Some(Arc::clone(self));
             }
@@ -441,7 +468,8 @@ impl Availability {
         if !self.is_unavailable() {
             return None;
         }
-        let left = self.locked().wait?.left(Instant::now());
+        let outage = self.locked();
+        let left = outage.left(outage.wait?, Instant::now());
         (!left.is_zero()).then_some(left)
     }
 

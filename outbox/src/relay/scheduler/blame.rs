@@ -89,6 +89,11 @@ impl Blame {
         self.of.is_empty()
     }
 
+    pub(super) fn is_outage_partial(&self) -> bool {
+        self.partial_outage
+            .is_some_and(|message| self.of.contains_key(&message))
+    }
+
     /// Whether the message must be sent in a call of its own, so that a further failure can be attributed to it.
     pub(super) fn goes_alone(&self, message: Uuid) -> bool {
         self.of.get(&message).is_some_and(|it| it.is_ambiguous)
@@ -130,7 +135,16 @@ impl Blame {
         {
             *at = now;
         }
-        if known.is_none() && !matches!(attempt.answer, Answer::MissingKey) {
+        // A message that was blamed is known to fail, even if its backoff has outlasted its record.
+        let is_sample = !matches!(
+            attempt.answer,
+            Answer::MissingKey
+                | Answer::Ambiguous {
+                    was_blamed: true,
+                    ..
+                }
+        );
+        if known.is_none() && is_sample {
             self.sample(Some((attempt.message, now)));
         }
         let mut record = known.unwrap_or(FailureRecord {
@@ -151,12 +165,10 @@ impl Blame {
                 if known.is_some() && record.others_passed {
                     self.partial_outage = Some(attempt.message);
                 }
-                match self
-                    .partial_outage
-                    .is_some_and(|it| self.of.contains_key(&it))
-                {
-                    true => doubtful,
-                    false => Finding::Outage,
+                if self.is_outage_partial() {
+                    doubtful
+                } else {
+                    Finding::Outage
                 }
             }
             Answer::MissingKey => doubtful,

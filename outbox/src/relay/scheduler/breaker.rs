@@ -27,11 +27,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::limits::part_of_a_sink;
+use super::{allowance::HANGS_AFTER, limits::part_of_a_sink};
 use crate::relay::support::locked;
-
-/// A call that fails sooner has not kept its slot from other topics.
-const HANGS_AFTER: Duration = Duration::from_secs(1);
 
 /// How long calls wait for room after the first risky call or the last answer to one.
 const PATIENCE: Duration = Duration::from_millis(500);

@@ -6,6 +6,9 @@
 /// The weight of a full row.
 const FULL_ROW: u64 = 10_000;
 
+/// A topic without rows in flight may claim this many, even if hanging calls of other topics have used up the reserve.
+const LEAST_RESERVE: usize = 4;
+
 /// A relay's capacity, and its use at one moment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Capacity {
@@ -25,7 +28,7 @@ impl Capacity {
         self.free(self.size) * 2 >= self.size
     }
 
-    /// Whether to claim from unordered topics, which have `in_flight` rows. Claims are kept large, unless no handler is running.
+    /// Whether to claim for unordered topics that have `in_flight` rows. Claims are kept large, unless no handler is running.
     pub(crate) fn has_room(self, in_flight: usize, is_idle: bool) -> bool {
         self.is_half_free()
             || (is_idle && self.free(self.size) > 0)
@@ -41,15 +44,15 @@ impl Capacity {
         self.rows_up_to(self.size, prefetch)
     }
 
-    /// An ordered topic with few rows in flight may exceed the capacity by a quarter, and so may the unordered topics together.
+    /// A topic with few rows in flight may exceed the capacity by a quarter.
     /// Otherwise the rows behind one hanging call, or one slow backlog, could keep everything else from being claimed.
     pub(super) fn reserve(self, prefetch: usize, in_flight: usize) -> usize {
-        match in_flight <= self.quarter() / 2 {
-            true => self
-                .rows_up_to(self.size + self.quarter(), prefetch)
-                .min(self.quarter() - in_flight),
-            false => 0,
+        if in_flight > self.quarter() / 2 {
+            return 0;
         }
+        let least = if in_flight == 0 { LEAST_RESERVE } else { 0 };
+        let rows = self.rows_up_to(self.size + self.quarter(), prefetch);
+        rows.max(least).min(self.quarter() - in_flight)
     }
 
     fn rows_up_to(self, size: usize, prefetch: usize) -> usize {

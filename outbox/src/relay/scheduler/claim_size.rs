@@ -27,8 +27,8 @@ pub(crate) struct RouteClaim {
     pub(crate) capacity: Capacity,
     /// How many of this handler's rows would fill the relay.
     pub(crate) prefetch: usize,
-    /// The rows in flight of all topics without an order.
-    pub(crate) unordered_in_flight: usize,
+    /// The handler's rows in flight.
+    pub(crate) in_flight: usize,
     /// The routes that still have to claim in this round, including this one.
     pub(crate) due_routes: usize,
     /// The routes that one statement claims from. Routes without a known backlog share one.
@@ -92,7 +92,7 @@ pub(crate) fn claim_size(claim: &RouteClaim) -> usize {
     }
     let free = capacity
         .free(prefetch)
-        .max(capacity.reserve(prefetch, claim.unordered_in_flight));
+        .max(capacity.reserve(prefetch, claim.in_flight));
     let part = (free / claim.due_routes).max(SMALLEST_PART).min(free);
     (wanted.min(part) / claim.statements)
         .min(claim.max_rows / claim.routes_in_statement)
@@ -162,7 +162,7 @@ mod tests {
         },
         capacity: Capacity { size: 256, used: 0 },
         prefetch: 256,
-        unordered_in_flight: 0,
+        in_flight: 0,
         due_routes: 1,
         routes_in_statement: 1,
         statements: 1,
@@ -178,7 +178,7 @@ mod tests {
     fn running(claim: &mut RouteClaim, calls: usize) {
         claim.handler.idle_slots -= calls;
         claim.handler.free_slots -= calls;
-        claim.unordered_in_flight += calls;
+        claim.in_flight += calls;
         claim.capacity.used += calls as u64 * claim.capacity.weight(claim.prefetch);
     }
 

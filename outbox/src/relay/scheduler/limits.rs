@@ -17,8 +17,12 @@ use tokio::{
 };
 
 use super::{
-    slots::{Demand, Slots},
+    allowance::Allowance,
+    progress::ProgressMeter,
+    slots::{Demand, Slot, Slots},
     speed::SpeedMeter,
+    tokens::Tokens,
+    uncounted_hangs::UncountedHangs,
 };
 use crate::{handler::Rate, relay::status::counts::Counted};
 
@@ -29,6 +33,8 @@ const LEAST_WAIT: Duration = Duration::from_millis(20);
 /// The limits of one handler, and its current load in this relay.
 #[derive(Debug)]
 pub(crate) struct Limiter {
+    /// The number of the handler or sink in its relay. The topics of an enum or of a sink have the same.
+    pub(crate) number: usize,
     /// The maximum number of concurrent calls.
     most: Option<usize>,
     /// The maximum number of the handler's rows in flight.
@@ -51,6 +57,15 @@ pub(crate) struct Limiter {
     queued: AtomicUsize,
     pub(crate) demand: Demand,
     pub(crate) speed: SpeedMeter,
+    pub(crate) hangs: Arc<Hangs>,
+}
+
+/// What a handler knows about its calls that hang.
+#[derive(Debug, Default)]
+pub(crate) struct Hangs {
+    pub(crate) allowance: Allowance,
+    pub(crate) uncounted: UncountedHangs,
+    pub(crate) progress: ProgressMeter,
 }
 
 /// The number of rows in flight per concurrent call, so that the next row is ready when a call ends.
@@ -115,6 +130,7 @@ impl Limiter {
         rate: Option<Rate>,
     ) -> Self {
         Self {
+            number: 0,
             most,
             most_held,
             least_claimed: 1,
@@ -127,6 +143,7 @@ impl Limiter {
             queued: AtomicUsize::new(0),
             demand: Demand::default(),
             speed: SpeedMeter::default(),
+            hangs: Arc::default(),
         }
     }
 
@@ -138,6 +155,8 @@ impl Limiter {
             .as_ref()
             .map(|sink_rows| sink_rows.load(Ordering::Relaxed).into());
         Self {
+            number: self.number,
+            hangs: Arc::clone(&self.hangs),
             least_claimed: self.least_claimed,
             follows_speed: self.follows_speed,
             slots: Arc::clone(&self.slots),
@@ -220,6 +239,11 @@ impl Limiter {
         }
     }
 
+    /// The number of the handler's rows in flight.
+    pub(crate) fn held(&self) -> usize {
+        self.held.load(Ordering::Relaxed)
+    }
+
     /// The number of rows that are waiting to start.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
@@ -260,24 +284,23 @@ impl Limiter {
         if self.most.is_some() || self.tokens.is_some() {
             return None;
         }
-        let slot = slots.permits.try_acquire().ok()?;
-        Some(self.started(slots, [None, Some(slot)], 1))
+        Some(self.started(slots, None, slots.try_take(self)?, 1))
     }
 
     /// Waits until a handler or sink may start a call with `messages` messages. The call needs a concurrency permit of its handler,
     /// tokens for the rate, and one of the relay's slots. It never holds a slot of the relay while it waits for the other two.
     pub(crate) async fn start<'a>(&'a self, slots: &'a Slots, messages: u32) -> Permits<'a> {
         let _queued = Counted::new(&self.queued);
-        // Neither semaphore is ever closed.
+        // The semaphore is never closed.
         let permit = match self.most {
             Some(_) => self.slots.acquire().await.ok(),
             None => None,
         };
         loop {
-            let slot = slots.permits.acquire().await.ok();
+            let slot = slots.take(self).await;
             let refill = self.with_tokens(None, |tokens| tokens.take(messages, Instant::now()));
             match refill {
-                None => return self.started(slots, [permit, slot], messages),
+                None => return self.started(slots, permit, slot, messages),
                 Some(wait) => {
                     drop(slot);
                     tokio::time::sleep(wait).await;
@@ -289,11 +312,12 @@ impl Limiter {
     fn started<'a>(
         &'a self,
         slots: &'a Slots,
-        permits: [Option<SemaphorePermit<'a>>; 2],
+        of_handler: Option<SemaphorePermit<'a>>,
+        slot: Slot<'a>,
         messages: u32,
     ) -> Permits<'a> {
         Permits {
-            permits,
+            permits: Some((of_handler, slot)),
             slots,
             speed: &self.speed,
             messages,
@@ -304,7 +328,7 @@ impl Limiter {
 
 /// A concurrency permit of the handler, and one of the relay's slots, for the duration of a call.
 pub(crate) struct Permits<'a> {
-    permits: [Option<SemaphorePermit<'a>>; 2],
+    permits: Option<(Option<SemaphorePermit<'a>>, Slot<'a>)>,
     slots: &'a Slots,
     speed: &'a SpeedMeter,
     messages: u32,
@@ -315,7 +339,7 @@ impl Drop for Permits<'_> {
     fn drop(&mut self) {
         self.speed.finished(self.messages, self.began);
         // The task that wakes must find the slot free.
-        self.permits = [None, None];
+        self.permits = None;
         self.slots.call_ended();
     }
 }
@@ -327,60 +351,6 @@ pub(crate) struct HandlerSlot(Arc<Limiter>);
 impl Drop for HandlerSlot {
     fn drop(&mut self) {
         self.0.held.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// A token bucket that refills at a constant rate. It holds the tokens for a tenth of a second, and at least one. The starts in any
-/// period therefore never exceed what the rate allows for that period, plus one full bucket.
-#[derive(Debug)]
-struct Tokens {
-    /// The time between two tokens.
-    interval: Duration,
-    size: u32,
-    /// When the bucket will be full.
-    full_at: Instant,
-}
-
-const BURST: Duration = Duration::from_millis(100);
-
-impl Tokens {
-    fn new(rate: Rate, now: Instant) -> Self {
-        let interval = (rate.per / rate.starts.max(1)).max(Duration::from_nanos(1));
-        let size = u32::try_from(BURST.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
-        Self {
-            interval,
-            size: size.max(1),
-            full_at: now,
-        }
-    }
-
-    /// The number of available tokens.
-    fn available(&self, now: Instant) -> usize {
-        let missing = self
-            .full_at
-            .saturating_duration_since(now)
-            .as_nanos()
-            .div_ceil(self.interval.as_nanos());
-        (self.size as usize).saturating_sub(usize::try_from(missing).unwrap_or(usize::MAX))
-    }
-
-    /// The time until `tokens` tokens are available, or `None` if they already are.
-    fn until(&self, tokens: u32, now: Instant) -> Option<Duration> {
-        let missing = self.full_at.saturating_duration_since(now);
-        let wait = missing
-            .saturating_add(self.interval.saturating_mul(tokens))
-            .saturating_sub(self.interval.saturating_mul(self.size));
-        (!wait.is_zero()).then_some(wait)
-    }
-
-    /// Takes `tokens` tokens, or returns the time until they are available. A request that is larger than the bucket succeeds when the
-    /// bucket is full, and later requests wait correspondingly longer.
-    fn take(&mut self, tokens: u32, now: Instant) -> Option<Duration> {
-        let wait = self.until(tokens.min(self.size), now);
-        if wait.is_none() {
-            self.full_at = self.full_at.max(now) + self.interval.saturating_mul(tokens);
-        }
-        wait
     }
 }
 
@@ -405,64 +375,5 @@ mod tests {
             sink.claim_limit()
         });
         assert_eq!(limits, [32, 500, 1_000]);
-    }
-
-    fn tokens(starts: u32, per: Duration) -> (Tokens, Instant) {
-        let now = Instant::now();
-        (Tokens::new(Rate { starts, per }, now), now)
-    }
-
-    #[test]
-    fn a_bucket_holds_a_tenth_of_a_second_and_fills_evenly() {
-        let (mut bucket, now) = tokens(100, Duration::from_secs(1));
-        assert_eq!(bucket.available(now), 10);
-        for left in (0..10).rev() {
-            assert_eq!(bucket.take(1, now), None);
-            assert_eq!(bucket.available(now), left);
-        }
-        assert_eq!(bucket.take(1, now), Some(Duration::from_millis(10)));
-        let later = now + Duration::from_millis(25);
-        assert_eq!(bucket.available(later), 2);
-        assert_eq!((bucket.take(1, later), bucket.take(1, later)), (None, None));
-        assert_eq!(bucket.take(1, later), Some(Duration::from_millis(5)));
-        // The bucket does not grow beyond its size, however long it is unused.
-        assert_eq!(bucket.available(now + Duration::from_secs(3_600)), 10);
-    }
-
-    #[test]
-    fn a_slow_rate_lets_one_through_at_a_time() {
-        let (mut bucket, now) = tokens(10, Duration::from_secs(60));
-        assert_eq!((bucket.available(now), bucket.take(1, now)), (1, None));
-        assert_eq!(bucket.take(1, now), Some(Duration::from_secs(6)));
-        assert_eq!(bucket.take(1, now + Duration::from_secs(6)), None);
-    }
-
-    #[test]
-    fn a_batch_that_is_larger_than_the_bucket_is_paid_for_afterwards() {
-        let (mut bucket, now) = tokens(100, Duration::from_secs(1));
-        assert_eq!(bucket.take(30, now), None, "the bucket is full at 10");
-        assert_eq!(bucket.take(1, now), Some(Duration::from_millis(210)));
-        assert_eq!(bucket.take(1, now + Duration::from_millis(210)), None);
-    }
-
-    #[test]
-    fn starts_never_exceed_the_rate_plus_one_burst() {
-        for (starts, per) in [(7, 1), (100, 1), (3, 60), (1_000_000_000, 1), (u32::MAX, 1)] {
-            let (mut bucket, now) = tokens(starts, Duration::from_secs(per));
-            let burst = bucket.size as usize;
-            let mut at = now;
-            let mut started = 0_usize;
-            while at < now + Duration::from_secs(2) && started < 10_000 {
-                match bucket.take(1, at) {
-                    None => started += 1,
-                    Some(wait) => at += wait,
-                }
-            }
-            let due = (at - now).as_nanos() / bucket.interval.as_nanos();
-            assert!(
-                started <= burst + usize::try_from(due).expect("fits in usize"),
-                "{starts} in {per} s"
-            );
-        }
     }
 }

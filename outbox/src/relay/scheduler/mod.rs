@@ -2,6 +2,7 @@
 //!
 //! Each module is a small state machine or a function. The tasks feed them what they observe, and act on their answers.
 
+pub(super) mod allowance;
 pub(super) mod availability;
 pub(super) mod backlogs;
 pub(super) mod backoff;
@@ -20,9 +21,12 @@ pub(super) mod lane_quota;
 pub(super) mod limits;
 pub(super) mod memory;
 pub(super) mod merge_depth;
+pub(super) mod progress;
 pub(super) mod round_robin;
 pub(super) mod shifts;
 pub(super) mod slots;
 pub(super) mod speed;
 pub(super) mod step_back;
+mod tokens;
+pub(super) mod uncounted_hangs;
 pub(super) mod watermarks;

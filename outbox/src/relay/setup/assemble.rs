@@ -48,7 +48,7 @@ pub(in crate::relay) fn setup_of(
     let is_free = |entry: &&AnyEntry| entry.info.order == Order::None;
     let (free, in_order): (Vec<_>, Vec<_>) = builder.entries.iter().partition(is_free);
     let mut served = Vec::new();
-    let mut limits = SharedLimits::new();
+    let mut limits = SharedLimits::default();
     for entry in free {
         for version in Served::versions(entry, &builder.config, &state, &mut limits) {
             let version = version?;

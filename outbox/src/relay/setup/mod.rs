@@ -104,6 +104,12 @@ impl Setup {
         Cooldown::new(length, &self.config, self.listeners.is_some(), watches_file)
     }
 
+    /// The number of different handlers and sinks.
+    pub(super) fn handlers(&self) -> usize {
+        let numbers = self.served.iter().map(|served| served.limiter.number);
+        numbers.max().map_or(0, |last| last + 1)
+    }
+
     pub(super) fn origin(&self) -> Option<Origin> {
         self.one_of_many.as_ref().map(|one| one.origin.clone())
     }

@@ -141,9 +141,27 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
     (versions.end() - versions.start()) as usize
 }
 
-/// The limits that the variants of an enum share, by its first topic and the subscriber.
-pub(in crate::relay) type SharedLimits =
-    HashMap<(&'static str, Option<&'static str>), Arc<Limiter>>;
+/// What the entries of a router share.
+#[derive(Default)]
+pub(in crate::relay) struct SharedLimits {
+    /// The `concurrency` and `rate` of the variants of an enum.
+    of_enums: HashMap<Consumer, Arc<Limiter>>,
+    numbers: HashMap<Consumer, usize>,
+}
+
+/// The code that an entry's calls run, and whose dependency may hang.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Consumer {
+    /// A handler, by its first topic and its subscriber.
+    Handler(&'static str, Option<&'static str>),
+    Sink((usize, &'static str)),
+}
+
+/// The number of the state that has a forward's sink, and the sink's name. A router names a forward `Message => Sink`.
+fn sink_of(module: usize, forward: &'static str) -> (usize, &'static str) {
+    let sink = forward.split_once(" => ").map_or(forward, |(_, sink)| sink);
+    (module, sink)
+}
 
 /// A route, with its settings from the handler's attribute and the builder.
 pub(in crate::relay) struct Served {
@@ -215,7 +233,7 @@ impl Served {
         let timeout = policy.timeout.unwrap_or(Some(config.handler_timeout));
         let prefetch = config.prefetch();
         let most = policy.batch.map(|most| most as usize);
-        let (limiter, batch) = match work {
+        let (mut limiter, batch) = match work {
             Work::Many(Callee::Sink(exit)) => {
                 let batch =
                     (exit.batch)(state.of(module), exit.slot).clamp(1, most.unwrap_or(usize::MAX));
@@ -235,11 +253,16 @@ impl Served {
                 (limiter, batch)
             }
         };
+        let of_enum = Consumer::Handler(entry.first_topic, entry.info.subscriber);
+        let consumer = match work {
+            Work::Many(Callee::Sink(_)) => Consumer::Sink(sink_of(module, handler)),
+            _ => of_enum,
+        };
+        let next = shared.numbers.len();
+        limiter.number = *shared.numbers.entry(consumer).or_insert(next);
         let mut limiter = Arc::new(limiter);
-        if let Some(first) = entry.limited_with {
-            let of_enum = shared
-                .entry((first, entry.info.subscriber))
-                .or_insert(limiter);
+        if policy.concurrency.is_some() || policy.rate.is_some() {
+            let of_enum = shared.of_enums.entry(of_enum).or_insert(limiter);
             limiter = match retry.is_ordered {
                 // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
                 true => Arc::new(of_enum.sibling()),
@@ -283,14 +306,9 @@ impl Served {
         let Work::Many(Callee::Sink(_)) = self.work else {
             return None;
         };
-        // A router names a forward `Message => Sink`.
-        let sink = self
-            .handler
-            .split_once(" => ")
-            .map_or(self.handler, |(_, sink)| sink);
         Some(Target {
             topic: self.display_name,
-            sink: (self.module, sink),
+            sink: sink_of(self.module, self.handler),
         })
     }
 

@@ -19,8 +19,9 @@ use crate::{
         route::{Queue, Route, Variant},
     },
     store::{
-        self, Claim, Claimed, FanOut, KeptLane, LeaseId, OrderedClaim, OrderedFanOut, Release,
-        Restored, Restorer, Scan, Session, Settlement, Store, Verdict, Watermark,
+        self, Claim, Claimed, FailureText, FanOut, KeptLane, LeaseId, Listing, OrderedClaim,
+        OrderedFanOut, Release, Restored, Restorer, Scan, Session, Settlement, Store, Verdict,
+        Watermark,
         memory::{MemoryStore, Table},
     },
 };
@@ -130,7 +131,7 @@ impl Script {
                 claim.route = route;
                 let taken = self.session.claim(&claim).await?;
                 assert!(taken.is_empty(), "a claim took the subscribers' messages");
-                let listed = self.session.list(&claim, false).await?;
+                let listed = self.session.list(&claim, Listing::Due).await?;
                 assert!(
                     listed.is_empty(),
                     "a claim listed the subscribers' messages"
@@ -165,7 +166,12 @@ impl Script {
         let answer = format!(
             "{note}: {:?}",
             rows.iter()
-                .map(|row| (&row.payload, row.attempts, row.unsettled_before))
+                .map(|row| (
+                    &row.payload,
+                    row.attempts,
+                    row.unsettled_before,
+                    row.last_failure()
+                ))
                 .collect::<Vec<_>>()
         );
         self.claims
@@ -325,7 +331,12 @@ impl Script {
         let answer = format!(
             "claim {:?}",
             rows.iter()
-                .map(|it| (&it.row.payload, it.row.attempts, it.crashes()))
+                .map(|it| (
+                    &it.row.payload,
+                    it.row.attempts,
+                    it.crashes(),
+                    it.row.last_failure()
+                ))
                 .collect::<Vec<_>>()
         );
         self.claims
@@ -343,7 +354,7 @@ impl Script {
         let key = LaneKey::of(row.key.as_deref());
         let attempts = row.attempts - 1;
         let delay = length();
-        let text = "failed".to_owned().into();
+        let text = FailureText::from("failed".to_owned()).hung(one_in(2));
         let verdict = match (below(10), ORDERED.contains(queue)) {
             (0, _) => {
                 return Ok(format!(
@@ -405,10 +416,7 @@ impl Script {
         };
         self.claims.remove(index);
         let settled = self.session.settle(&[settlement]).await?.len();
-        Ok(format!(
-            "{answer}: {settled}, {:?}",
-            self.session.last_error(lease.message).await?
-        ))
+        Ok(format!("{answer}: {settled}"))
     }
 }
 

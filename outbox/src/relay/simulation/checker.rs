@@ -236,7 +236,8 @@ impl Checker {
             let may_die = matches!(
                 self.messages[row.number].kind,
                 Kind::Poison | Kind::Refused | Kind::Bad
-            ) || self.unlucky.contains(&row.id);
+            ) || (self.is_hanging && self.messages[row.number].kind == Kind::Hangs)
+                || self.unlucky.contains(&row.id);
             if row.is_dead && !may_die {
                 self.violations
                     .push(format!("a healthy message died: {row:?}"));

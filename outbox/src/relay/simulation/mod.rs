@@ -9,6 +9,7 @@ mod against_databases;
 mod capacity;
 mod checker;
 mod deploys;
+mod failing_dependencies;
 mod fleet;
 mod groups;
 mod handlers;

@@ -40,6 +40,7 @@ pub(super) struct Settings {
     pub(super) prefetch_bytes: usize,
     pub(super) lease: Duration,
     pub(super) grace: Duration,
+    pub(super) handler_timeout: Duration,
     pub(super) is_newer: bool,
     pub(super) mode: Mode,
     pub(super) poll_interval: Duration,
@@ -117,6 +118,7 @@ impl Settings {
             listens,
             spares: 4,
             grace: config.grace,
+            handler_timeout: config.handler_timeout,
             is_newer: false,
             mode: Mode::Serve,
         }
@@ -143,6 +145,7 @@ impl Settings {
         .backoff(self.backoff.0, self.backoff.1)
         .store_timeout(STORE_TIMEOUT)
         .grace(self.grace)
+        .handler_timeout(self.handler_timeout)
         .max_connections(self.spares + if self.listens { 4 } else { 2 })
         .erased();
         builder.config.prefetch = self.prefetch;
@@ -155,7 +158,7 @@ impl Settings {
             setup_of(&builder, state, Outbox::default(), &unused).expect("valid settings");
         setup.listeners = self.listens.then(|| Arc::clone(&store) as _);
         setup.store = store;
-        let common = Common::new(&setup.config, Arc::default(), CancellationToken::new());
+        let common = Common::new(&setup, Arc::default(), CancellationToken::new());
         (Arc::new(setup), common)
     }
 }

@@ -42,6 +42,12 @@ const fn topic(
 pub(super) const PLAIN: Topic = topic("plain", None, &[""]);
 pub(super) const ORDERED: Topic = topic("ordered", Some("ordered"), &[""]);
 
+pub(super) const FORWARDED: Topic = topic("forwarded", None, &[""]);
+
+/// Their handlers have a `concurrency` of four, and batches of 100.
+pub(super) const NARROW: Topic = topic("narrow", None, &[""]);
+pub(super) const BULK: Topic = topic("bulk", None, &[""]);
+
 /// Only the newer build reads its second version.
 pub(super) const VERSIONED: Topic = topic("versioned", Some("versioned"), &[""]);
 
@@ -58,7 +64,7 @@ pub(super) const FEATURES: [&[Topic]; 8] = [
     &DOOR,
     &[topic("limited", None, &[""])],
     &[topic("batched", None, &[""])],
-    &[topic("forwarded", None, &[""])],
+    &[FORWARDED],
     &[topic("forwarded-in-order", Some("forwarded"), &[""])],
     &[
         topic("opened", Some("group"), &[""]),
@@ -83,7 +89,9 @@ messages! {
     Plain(topic = "plain");
     Ordered(topic = "ordered", ordered);
     Limited(topic = "limited");
+    Narrow(topic = "narrow");
     Batched(topic = "batched");
+    Bulk(topic = "bulk");
     Forwarded(topic = "forwarded");
     ForwardedInOrder(topic = "forwarded-in-order", ordered);
     Opened(topic = "opened", ordered(group = "group"));
@@ -132,6 +140,7 @@ handlers! {
     plain(Plain);
     ordered(Ordered);
     limited(Limited, concurrency = 2, rate = "20/s");
+    narrow(Narrow, concurrency = 4);
     first(First);
     second(Second);
     door(Door);
@@ -143,18 +152,19 @@ handlers! {
     shared_in_order_b(SharedInOrder, subscriber = "b");
 }
 
-#[outbox::handler(batch = 8, linger = "100ms")]
-async fn batched(
-    batch: Batch<Batched>,
-    State(service): State<Service>,
-) -> Vec<Result<(), HandlerError>> {
-    let _call = service.call(
-        &batch
-            .iter()
-            .map(|item| item.delivery.id())
-            .collect::<Vec<_>>(),
-    );
-    join_all(batch.iter().map(|item| service.handle(&item.delivery))).await
+macro_rules! batch_handlers {
+    ($($name:ident($message:ty, $($options:tt)+);)+) => {$(
+        #[outbox::handler($($options)+)]
+        async fn $name(batch: Batch<$message>, State(service): State<Service>) -> Vec<Result<(), HandlerError>> {
+            let _call = service.call(&Vec::from_iter(batch.iter().map(|item| item.delivery.id())));
+            join_all(batch.iter().map(|item| service.handle(&item.delivery))).await
+        }
+    )+};
+}
+
+batch_handlers! {
+    batched(Batched, batch = 8, linger = "100ms");
+    bulk(Bulk, batch = 100);
 }
 
 pub(super) static OLDER_BUILD: Router<Service> = outbox::router![..COMMON, first];
@@ -162,7 +172,7 @@ pub(super) static NEWER_BUILD: Router<Service> = outbox::router![..COMMON, secon
 
 static COMMON: Router<Service> = outbox::router![
     door, plain, ordered, limited, batched, opened, closed, shared_a, shared_b, shared_in_order_a, shared_in_order_b,
-    Forwarded => Service, ForwardedInOrder => Service
+    narrow, bulk, Forwarded => Service, ForwardedInOrder => Service
 ];
 
 /// The state of one process.

@@ -61,7 +61,7 @@ impl Admission {
         let served = &self.setup.served[route];
         let limiter = &served.limiter;
         let is_ordered = served.retry.is_ordered;
-        let free_slots = self.slots.free();
+        let free_slots = self.slots.free_for(limiter);
         let rule = match config.prefetch {
             Some(_) => SlotRule::Unlimited,
             None if self.setup.one_of_many.is_some()
@@ -75,8 +75,13 @@ impl Admission {
             },
             None => SlotRule::Unordered,
         };
-        // Lanes check their bytes themselves, because they have a reserve.
-        let limit = match is_ordered || self.budgets[route].has_room() {
+        let has_room = || {
+            let capacity = self.in_flight.capacity();
+            self.budgets[route].has_room()
+                && capacity.has_room(limiter.held(), self.slots.are_idle())
+        };
+        // Lanes check their rows and bytes themselves.
+        let limit = match is_ordered || has_room() {
             true => served
                 .claim_limit()
                 .min(self.peers.step_back(route).claim_limit(Instant::now())),

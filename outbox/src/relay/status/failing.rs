@@ -65,6 +65,7 @@ struct Topics {
     warned_at: BTreeMap<&'static str, Instant>,
     /// When a single failed attempt was last logged as a warning.
     attempt_warned_at: BTreeMap<&'static str, Instant>,
+    put_off_warned_at: BTreeMap<&'static str, Instant>,
 }
 
 /// A period in which more of a topic's messages have failed than succeeded.
@@ -87,14 +88,11 @@ impl Streak {
 impl FailingState {
     /// Whether a failed attempt of this topic is logged as a warning now.
     pub(in crate::relay) fn warns_of_attempt(&self, topic: &'static str) -> bool {
-        let warned_at = &mut self.topics().attempt_warned_at;
-        let warns = warned_at
-            .get(topic)
-            .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-        if warns {
-            warned_at.insert(topic, Instant::now());
-        }
-        warns
+        warns(&mut self.topics().attempt_warned_at, topic)
+    }
+
+    pub(in crate::relay) fn warns_of_put_off(&self, topic: &'static str) -> bool {
+        warns(&mut self.topics().put_off_warned_at, topic)
     }
 
     pub(in crate::relay) fn failed(&self, attempt: Attempt, error: &str) {
@@ -192,4 +190,15 @@ impl FailingState {
     fn topics(&self) -> MutexGuard<'_, Topics> {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether the topic's last warning is long enough ago. If so, records a new one.
+fn warns(warned_at: &mut BTreeMap<&'static str, Instant>, topic: &'static str) -> bool {
+    let warns = warned_at
+        .get(topic)
+        .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if warns {
+        warned_at.insert(topic, Instant::now());
+    }
+    warns
 }

@@ -21,8 +21,8 @@ pub enum Health {
     /// The relay is running, but some operations are failing and it keeps retrying them. The list is sorted by operation.
     ///
     /// A relay is also degraded if its type for a topic lacks `ordered`, and no running relay serves the topic's
-    /// [ordered](crate::docs::order) messages; if one of its lanes waits for a version that it does not read; and while it has stepped
-    /// back from a topic that other relays deliver better.
+    /// [ordered](crate::docs::order) messages; if one of its lanes waits for a version that it does not read; while it has stepped
+    /// back from a topic that other relays deliver better; and while all slots of a handler are taken by calls that hang.
     Degraded(Vec<Degradation>),
     /// The relay has not been started, or has stopped.
     Stopped,
@@ -60,6 +60,8 @@ pub(in crate::relay) enum Operation {
     DeliveringInOrder(&'static str),
     FanningOut,
     FanningOutTopic(&'static str),
+    /// Fails while all slots of the topic's handler are taken by calls that hang.
+    FinishingCalls(&'static str),
     Listening,
     ListingOutboxes,
     Purging,
@@ -95,6 +97,7 @@ impl Operation {
             Self::DeliveringAllKeys(_) => return,
             // No statement has failed.
             Self::DeliveringAllVersions(_)
+            | Self::FinishingCalls(_)
             | Self::SharingWork(..)
             | Self::DeliveringInOrder(_)
             | Self::ReceivingAll(_)
@@ -142,6 +145,7 @@ impl fmt::Display for Operation {
             Self::FanningOutTopic(topic) | Self::StartingFanOut(topic) => {
                 return write!(f, "handing messages of topic `{topic}` to subscribers");
             }
+            Self::FinishingCalls(topic) => return write!(f, "finishing calls of topic `{topic}`"),
             Self::Listening => "listening for commits",
             Self::Purging => "purging what has settled",
             Self::Receiving(source) => return write!(f, "receiving from source `{source}`"),
@@ -237,13 +241,13 @@ impl HealthState {
         self.open.store(troubles.len(), Ordering::Relaxed);
     }
 
-    /// The topics whose handlers or sinks are unavailable.
+    /// The topics whose handlers or sinks are unavailable, or hang.
     pub(in crate::relay) fn unavailable(&self) -> Vec<Unavailable> {
         let troubles = self.troubles();
         let lacks = troubles
             .iter()
             .filter_map(|(operation, trouble)| match operation {
-                Operation::Delivering(topic) => {
+                Operation::Delivering(topic) | Operation::FinishingCalls(topic) => {
                     Some(Unavailable::new(topic, &trouble.why, trouble.since))
                 }
                 _ => None,

@@ -97,7 +97,7 @@ impl Relay {
             served.limiter = Arc::new(Limiter::new(Some(1), None, 1, 1));
         }
         let done = CancellationToken::new();
-        let common = Common::new(&setup.config, Arc::default(), done.clone());
+        let common = Common::new(&setup, Arc::default(), done.clone());
         let (run, mut outcomes) = Run::new(&setup, Mode::Drain, common);
         let admin = setup.store.admin();
         let served = &setup.served[receiver.served];

@@ -2,6 +2,7 @@
 //! stranded rows.
 
 mod clock;
+mod hanging;
 mod heartbeat;
 mod history;
 mod overdue;

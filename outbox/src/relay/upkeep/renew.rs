@@ -9,12 +9,12 @@ use futures_util::FutureExt as _;
 use tokio::{sync::Notify, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{heartbeat::Heartbeat, stranded};
+use super::{hanging::HangWatch, heartbeat::Heartbeat, stranded};
 use crate::{
     Error,
     relay::{
         connection::{Connection, until_stopped, with_session},
-        state::{context::RunContext, in_flight::InFlight, peers::Peers, tally::Tallies},
+        state::{admission::Admission, context::RunContext, in_flight::InFlight, tally::Tallies},
         status::health::Operation,
         support::unwrapped,
     },
@@ -27,11 +27,13 @@ const RENEW_BATCH: usize = 500;
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
 pub(crate) async fn run(
     run: &Arc<RunContext>,
-    in_flight: &InFlight,
-    peers: &Peers,
+    admission: &Admission,
     tallies: &Tallies,
     done: &CancellationToken,
 ) {
+    let Admission {
+        in_flight, peers, ..
+    } = admission;
     let lease = run.setup.config.lease;
     // Leaves time for a second try before the deadline.
     let timeout = run.setup.config.store_timeout.min(lease / 4);
@@ -53,6 +55,7 @@ pub(crate) async fn run(
         // A check is late after one and a half ticks. The leases then have five sixteenths of their time left.
         let expect_check = || run.setup.breaks.expect(Instant::now() + lease * 3 / 16);
         let mut check = expect_check();
+        let mut hangs = HangWatch::new(&run.setup, &admission.slots);
         loop {
             let has_news = tokio::select! {
                 biased;
@@ -65,6 +68,9 @@ pub(crate) async fn run(
                 renew(in_flight, &mut connection, lease).await,
             );
             drop(std::mem::replace(&mut check, expect_check()));
+            if hangs.look() {
+                peers.report_soon();
+            }
             if heartbeat.is_due() {
                 let sent = heartbeat.send(&mut connection).await;
                 is_registered = sent.is_ok();

@@ -302,16 +302,3 @@ impl Looked {
         Ok(looked)
     }
 }
-
-impl super::Executor<'_> {
-    pub(in crate::store) async fn last_error(
-        self,
-        id: Uuid,
-    ) -> Result<Option<String>, sqlx::Error> {
-        let rows = self.only(SQL.statement("by_id").bind(id)).await?;
-        let row = rows.first().map(MessageRow::read).transpose()?;
-        Ok(row
-            .and_then(|mut row| row.errors.pop())
-            .map(|failure| failure.text))
-    }
-}

@@ -17,10 +17,10 @@ use crate::{
     },
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
-        FirstInQueue, KeyQueue, LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification,
-        OrderedFanOut, Probe, Reclaimed, Recorded, Registration, Renewed, ServedTopic,
-        ServerStatus, Session, Settlement, Settles, Subscribed, Subscription, WatchedQueue,
-        Watermark,
+        FirstInQueue, KeyQueue, LaneOverview, LeaseId, ListedClaims, Listing, LiveRelay,
+        Notification, OrderedFanOut, Probe, Reclaimed, Recorded, Registration, Renewed,
+        ServedTopic, ServerStatus, Session, Settlement, Settles, Subscribed, Subscription,
+        WatchedQueue, Watermark,
     },
 };
 
@@ -60,19 +60,24 @@ impl Claims for Connected {
 
 #[async_trait]
 impl ListedClaims for Connected {
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error> {
-        assert!(!expired, "no reclaim is refused");
-        self.run(|table| table.claimable(claim)).await
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error> {
+        self.run(|table| match listing {
+            Listing::Due => table.claimable(claim),
+            Listing::Expired => unreachable!("no reclaim is refused"),
+            Listing::NewestUntried => table.newest_untried(claim),
+        })
+        .await
     }
 
     async fn claim_listed(
         &mut self,
-        _: &Claim,
-        _: &[Uuid],
+        claim: &Claim,
+        ids: &[Uuid],
         _: &Retry,
         _: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
-        unreachable!("no claim is refused")
+        self.run(|table| table.claim_listed(claim, ids).into())
+            .await
     }
 }
 
@@ -261,10 +266,6 @@ impl Session for Connected {
 
     async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
         Ok(ServerStatus::writable(self.store.table().now))
-    }
-
-    async fn last_error(&mut self, id: Uuid) -> Result<Option<String>, sqlx::Error> {
-        self.run(|table| table.rows.get(&id)?.error.1.clone()).await
     }
 
     async fn mark_isolated(&mut self, lease: LeaseId) -> Result<(), sqlx::Error> {

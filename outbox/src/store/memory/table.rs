@@ -17,8 +17,9 @@ use crate::{
         route::{Queue, Route, Variant, lane_column},
     },
     store::{
-        Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
-        Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark, Written,
+        Announcement, Claim, Claimed, DbTime, FailureText, LastFailure, LeaseId, LiveRelay,
+        Notification, Position, Probe, Reclaimed, Recorded, Renewed, Settlement, Verdict,
+        Watermark, Written,
         claim::BytesLeft,
         reclaim::{self, Expired, ExpiredRows},
     },
@@ -82,12 +83,38 @@ pub(crate) struct Row {
     pub(super) token: Option<Uuid>,
     pub(super) leased_until: DbTime,
     /// The last attempt that failed, and its error.
-    pub(super) error: (u32, Option<String>),
+    pub(super) error: (u32, Option<LastFailure>),
+    created_at: DbTime,
+    was_postponed: bool,
 }
 
 impl Row {
     pub(super) fn is_waiting(&self) -> bool {
         !self.is_dead && self.unsettled == 0
+    }
+
+    fn is_in(&self, queue: Queue<&str>) -> bool {
+        self.queue.topic == queue.topic && self.queue.subscriber == queue.subscriber
+    }
+
+    /// Turns a new row into one that has failed this often since `created_at`, and is retried at `due_at`.
+    pub(crate) fn backdate(
+        &mut self,
+        attempts: u32,
+        text: &FailureText,
+        [created_at, due_at]: [DbTime; 2],
+    ) {
+        self.attempts = attempts;
+        self.fail(text, false);
+        self.created_at = created_at;
+        self.was_postponed = true;
+        if self.lane.is_some() {
+            self.token = None;
+            self.blocked_key = Some(LaneKey::of(Some(&self.key)));
+            self.retry_at = due_at;
+        } else {
+            self.due_at = due_at;
+        }
     }
 
     pub(super) fn is_unwritten(&self) -> bool {
@@ -117,8 +144,9 @@ impl Row {
                 + &" ".repeat(self.padding),
             headers: None,
             attempts: self.attempts + u32::from(self.is_unwritten()),
+            last_failure: self.error.1.clone().map(Box::new),
             unsettled_before: 0,
-            created_at: self.due_at,
+            created_at: self.created_at,
             unreadable: false,
             due_at: self.due_at,
             claimed_at: now,
@@ -139,8 +167,12 @@ impl Row {
         }
     }
 
-    fn fail(&mut self, text: &str, is_dead: bool) {
-        self.error = (self.attempts, Some(text.to_owned()));
+    fn fail(&mut self, text: &FailureText, is_dead: bool) {
+        let failure = LastFailure {
+            text: text.stored().to_owned(),
+            has_hung: text.has_hung(),
+        };
+        self.error = (self.attempts, Some(failure));
         self.is_dead = is_dead;
     }
 }
@@ -174,6 +206,8 @@ impl Table {
             token: (is_ordered && self.has_unwritten_rows).then_some(id),
             leased_until: DbTime::default(),
             error: (0, None),
+            created_at: self.now,
+            was_postponed: false,
         };
         if let Some(publisher) = &self.publisher {
             let _ = publisher.send(Written {
@@ -227,23 +261,24 @@ impl Table {
 
     /// The rows of a queue, in order.
     pub(super) fn of(&self, queue: Queue<&str>) -> Vec<&Row> {
-        let is_of_queue =
-            |row: &&Row| row.queue.topic == queue.topic && row.queue.subscriber == queue.subscriber;
-        let mut rows: Vec<_> = self.rows.values().filter(is_of_queue).collect();
+        let mut rows: Vec<_> = self.rows.values().filter(|row| row.is_in(queue)).collect();
         rows.sort_by_key(|row| row.position());
         rows
     }
 
+    /// The rows of a route that wait, in no order. Sorting thousands of delayed rows for each statement would slow a long simulation down.
     fn waiting(&self, route: Route, from: Watermark) -> impl Iterator<Item = &Row> {
-        self.of(route.queue)
-            .into_iter()
-            .filter(move |row| row.is_waiting() && Some(row.due_at) >= from.due)
+        self.rows.values().filter(move |row| {
+            row.is_waiting() && Some(row.due_at) >= from.due && row.is_in(route.queue)
+        })
     }
 
     fn leased(&self, route: Route, from: Watermark) -> Vec<&Row> {
-        let mut rows = self.of(route.queue);
-        rows.retain(|row| row.unsettled > 0 && Some(row.leased_until) >= from.lease);
-        rows.sort_by_key(|row| row.leased_until);
+        let rows = self.rows.values().filter(|row| {
+            row.unsettled > 0 && Some(row.leased_until) >= from.lease && row.is_in(route.queue)
+        });
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by_key(|row| (row.leased_until, row.position()));
         rows
     }
 
@@ -253,7 +288,7 @@ impl Table {
             ..Probe::default()
         };
         for (n, (route, from)) in routes.iter().zip(watermarks).enumerate() {
-            let due_at = self.waiting(*route, *from).next().map(|row| row.due_at);
+            let due_at = self.waiting(*route, *from).map(|row| row.due_at).min();
             probe.add(
                 n,
                 due_at,
@@ -269,7 +304,9 @@ impl Table {
         let due = self
             .waiting(route, from)
             .filter(|row| row.due_at <= self.now && !row.is_locked);
-        due.take(limit as usize).map(|row| row.id).collect()
+        let mut due = Vec::from_iter(due);
+        due.sort_by_key(|row| row.position());
+        due.iter().take(limit as usize).map(|row| row.id).collect()
     }
 
     /// Whether the queue's rows have to be fanned out.
@@ -288,6 +325,24 @@ impl Table {
         let mut due = self.claimable(claim);
         let mut left = BytesLeft(claim.bytes);
         due.retain(|id| left.takes(self.rows[id].bytes()));
+        due.into_iter()
+            .map(|id| self.claim_row(id, claim, 1))
+            .collect()
+    }
+
+    pub(super) fn newest_untried(&self, claim: &Claim) -> Vec<Uuid> {
+        if self.has_subscribers(claim.route.queue) {
+            return Vec::new();
+        }
+        let due = self.due(claim.route, Watermark::default(), u32::MAX);
+        let is_untried = |id: &Uuid| self.rows[id].attempts == 0 && !self.rows[id].was_postponed;
+        let untried = due.into_iter().rev().filter(is_untried);
+        untried.take(claim.limit as usize).collect()
+    }
+
+    pub(super) fn claim_listed(&mut self, claim: &Claim, ids: &[Uuid]) -> Vec<Claimed> {
+        let mut due = self.due(claim.route, Watermark::default(), u32::MAX);
+        due.retain(|id| ids.contains(id));
         due.into_iter()
             .map(|id| self.claim_row(id, claim, 1))
             .collect()
@@ -355,12 +410,13 @@ impl Table {
                     self.deleted.extend(self.rows.remove(&lease.message))
                 }
                 Verdict::Retry { delay, text } => {
-                    row.fail(text.stored(), false);
+                    row.fail(&text, false);
                     row.due_at = now.plus(delay);
                 }
-                Verdict::Dead { text } => row.fail(text.stored(), true),
+                Verdict::Dead { text } => row.fail(&text, true),
                 Verdict::Postpone { delay, .. } => {
                     row.attempts -= 1;
+                    row.was_postponed = true;
                     row.due_at = now.plus(delay);
                 }
                 Verdict::PostponedByHandler {
@@ -370,8 +426,9 @@ impl Table {
                     text,
                 } => {
                     row.blocked_key = key;
+                    row.was_postponed = true;
                     row.attempts = attempts;
-                    row.fail(text.stored(), false);
+                    row.fail(&text, false);
                     match key {
                         Some(_) => row.retry_at = now.plus(delay),
                         None => row.due_at = now.plus(delay),
@@ -388,12 +445,12 @@ impl Table {
                     row.due_at = delay.map_or(row.due_at, |delay| now.plus(delay));
                 }
                 Verdict::Blocked { key, delay, text } => {
-                    row.fail(text.stored(), false);
+                    row.fail(&text, false);
                     row.blocked_key = Some(key);
                     row.retry_at = now.plus(delay);
                 }
                 Verdict::DeadOrdered { blocks, text } => {
-                    row.fail(text.stored(), true);
+                    row.fail(&text, true);
                     row.blocked_key = blocks;
                 }
                 Verdict::Behind {
@@ -472,7 +529,7 @@ impl ExpiredRows for Reclaiming<'_> {
     ) -> Result<Vec<Uuid>, sqlx::Error> {
         for id in &ids {
             let row = self.0.row(*id);
-            row.fail(reason, true);
+            row.fail(&reason.to_owned().into(), true);
             row.unsettled = 0;
             row.token = None;
         }

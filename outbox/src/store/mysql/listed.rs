@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, DbTime, ListedClaims, Reclaimed, reclaim::reclaim, retry::retry, row::Columns as _,
-        sql::statements,
+        Claim, DbTime, ListedClaims, Listing, Reclaimed, reclaim::reclaim, retry::retry,
+        row::Columns as _, sql::statements,
     },
     claim::{Rows, claim_due},
     ended,
@@ -15,16 +15,18 @@ use super::{
 };
 use crate::{lifecycle::Retry, row::route::Queue};
 
-statements!("sql/listed.sql": due, expired, claimable, reclaim);
+statements!("sql/listed.sql": due, expired, newest_untried, claimable, reclaim);
 
 #[async_trait]
 impl ListedClaims for Connected {
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error> {
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error> {
         let statements = &self.outbox.mysql().listed;
         let Queue { topic, subscriber } = claim.route.queue;
-        let query = match expired {
-            false => super::query(&statements.due).bind(topic).bind(subscriber),
-            true => super::query(&statements.expired),
+        let of_queue = |sql| super::query(sql).bind(topic).bind(subscriber);
+        let query = match listing {
+            Listing::Due => of_queue(&statements.due),
+            Listing::Expired => super::query(&statements.expired),
+            Listing::NewestUntried => of_queue(&statements.newest_untried),
         };
         let query = query
             .bind_route(&claim.route)

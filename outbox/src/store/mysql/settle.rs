@@ -143,7 +143,8 @@ impl Sorted {
                 change.due_in.map(micros),
                 change.blocked_key,
                 change.retry_in.map(micros),
-                change.without_detail()
+                change.without_detail(),
+                u8::from(change.has_hung())
             ])),
         }
     }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, GroupClaim, GroupRows, OrderedRow, Prepared, Snapshot, row::Columns as _,
+        Claimed, DbTime, GroupClaim, GroupRows, OrderedRow, Prepared, Snapshot, row::Columns as _,
         sql::statements,
     },
     Query,
@@ -24,17 +24,17 @@ statements!("sql/group_claim.sql": all, merge);
 const NEVER: DbTime = DbTime::from_micros(100_000_000_000_000_000);
 
 // The indexes of the columns of `all`.
-const CELL: usize = 21;
-const RECORDED_CELLS: usize = 22;
+const CELL: usize = Claimed::NOW + 9;
+const RECORDED_CELLS: usize = Claimed::NOW + 10;
 
 // Those of `merge`.
-const HAS_MORE: usize = 15;
-const LANE: usize = 18;
-const KIND: usize = 19;
-const NUMBER: usize = 20;
-const TOPICS: usize = 21;
-const UNKNOWN: usize = 22;
-const IS_COMPLETE: usize = 23;
+const HAS_MORE: usize = Claimed::NOW + 3;
+const LANE: usize = Claimed::NOW + 6;
+const KIND: usize = Claimed::NOW + 7;
+const NUMBER: usize = Claimed::NOW + 8;
+const TOPICS: usize = Claimed::NOW + 9;
+const UNKNOWN: usize = Claimed::NOW + 10;
+const IS_COMPLETE: usize = Claimed::NOW + 11;
 
 impl Connected {
     /// Returns `None` if the claim needs [`merge_group`](Self::merge_group).

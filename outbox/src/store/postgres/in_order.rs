@@ -177,5 +177,6 @@ pub(super) fn unwritten_row(row: &PgRow) -> Result<OrderedRow, sqlx::Error> {
 pub(super) fn snapshot_in(row: &PgRow) -> Result<Option<Snapshot>, sqlx::Error> {
     let at = row.time(6)?;
     let oldest = row.try_get(9)?;
-    Ok(row.maybe_big(16)?.map(|own| Snapshot { at, oldest, own }))
+    let own = row.maybe_big(Claimed::NOW + 4)?;
+    Ok(own.map(|own| Snapshot { at, oldest, own }))
 }

@@ -5,23 +5,24 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, ListedClaims, Reclaimed, micros, reclaim::reclaim, row::Columns as _,
-        sql::statements,
+        Claim, Claimed, ListedClaims, Listing, Reclaimed, micros, reclaim::reclaim,
+        row::Columns as _, sql::statements,
     },
     claim::{Rows, of_claim},
     session::Connected,
 };
 use crate::lifecycle::Retry;
 
-statements!("sql/listed.sql": due, expired, claim, reclaim);
+statements!("sql/listed.sql": due, expired, newest_untried, claim, reclaim);
 
 #[async_trait]
 impl ListedClaims for Connected {
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error> {
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error> {
         let statements = &self.outbox.postgres().listed;
-        let sql = match expired {
-            false => &statements.due,
-            true => &statements.expired,
+        let sql = match listing {
+            Listing::Due => &statements.due,
+            Listing::Expired => &statements.expired,
+            Listing::NewestUntried => &statements.newest_untried,
         };
         let query = of_claim(&self.outbox, sql, claim);
         let rows = self.run(query).await?;

@@ -144,7 +144,8 @@ impl<'a> Sorted<'a> {
                 .bind(column(&changes, |change| change.due_in.map(micros)))
                 .bind(column(&changes, |change| change.blocked_key))
                 .bind(column(&changes, |change| change.retry_in.map(micros)))
-                .bind(column(&changes, RowChange::without_detail));
+                .bind(column(&changes, RowChange::without_detail))
+                .bind(column(&changes, RowChange::has_hung));
             statements.push(update);
         }
         statements

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, DbTime, ListedClaims, Reclaimed, reclaim::reclaim, row::Columns as _,
-        sql::statements,
+        Claim, Claimed, DbTime, ListedClaims, Listing, Reclaimed, reclaim::reclaim,
+        row::Columns as _, sql::statements,
     },
     Connected,
     claim::Rows,
@@ -17,15 +17,16 @@ use super::{
 };
 use crate::lifecycle::Retry;
 
-statements!("sql/listed.sql": due, expired, claim, reclaim);
+statements!("sql/listed.sql": due, expired, newest_untried, claim, reclaim);
 
 #[async_trait]
 impl ListedClaims for Connected {
-    async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error> {
+    async fn list(&mut self, claim: &Claim, listing: Listing) -> Result<Vec<Uuid>, sqlx::Error> {
         let statements = &self.outbox.sqlite().listed;
-        let sql = match expired {
-            false => &statements.due,
-            true => &statements.expired,
+        let sql = match listing {
+            Listing::Due => &statements.due,
+            Listing::Expired => &statements.expired,
+            Listing::NewestUntried => &statements.newest_untried,
         };
         let query = of_route(sql, &claim.route)
             .bind(claim.limit)

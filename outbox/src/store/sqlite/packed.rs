@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::super::{Claimed, DbTime};
+use super::super::{Claimed, DbTime, LastFailure};
 use crate::expiry::{OnExpiry, StoredExpiry};
 
 /// A row in the JSON text that `claimed_at_once` returns. The fields are in the order of its columns.
@@ -22,6 +22,7 @@ pub(super) struct Packed<'a> {
     #[serde(borrow)]
     on_expiry: Option<&'a str>,
     dedup_window_ms: Option<i64>,
+    last_failure: Option<String>,
 }
 
 impl Packed<'_> {
@@ -40,6 +41,7 @@ impl Packed<'_> {
             payload: self.payload,
             headers: self.headers,
             attempts: self.attempts,
+            last_failure: LastFailure::parse(self.last_failure),
             unsettled_before: 0,
             created_at: DbTime::from_millis(self.created_at),
             unreadable: false,

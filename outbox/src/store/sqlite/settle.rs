@@ -188,7 +188,8 @@ impl<'a> OfClaim<'a> {
                 .bind(change.blocked_key)
                 .bind(change.retry_in.map(millis))
                 .bind(key.map(|key| lane_column(Some(key.lane()))))
-                .bind(change.without_detail());
+                .bind(change.without_detail())
+                .bind(change.has_hung());
             statements.push(update);
         }
         statements

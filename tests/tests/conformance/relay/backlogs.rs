@@ -67,7 +67,7 @@ async fn a_relay_yields_a_contended_backlog_and_serves_its_other_topics(db: Db) 
 async fn a_relay_with_a_small_prefetch_also_yields_a_backlog(db: Db) {
     // The remaining prefetch capacity is too small for a large claim.
     const HELD: i64 = 150;
-    const RUNNING: i64 = 60;
+    const RUNNING: i64 = 50;
     let others = crowded(&db).await;
     let gate = Gate::closed();
     let recorder = Recorder::new({

@@ -134,10 +134,10 @@ async fn a_relay_whose_handlers_take_long_leaves_rows_to_others(db: Db) {
     db.insert_tasks(OTHER_TASK, 3_000).await;
     all_delivered(&db).await;
     db.insert_tasks(TASK, 1_000).await;
-    recorder.started(3_064).await;
+    recorder.started(3_058).await;
     // A few polls.
     tokio::time::sleep(millis(200)).await;
-    assert_eq!(db.count("state = 'processing'").await, 64);
+    assert_eq!(db.count("state = 'processing'").await, 58);
     gate.open();
     all_delivered(&db).await;
     running.shutdown().await.expect("stops");

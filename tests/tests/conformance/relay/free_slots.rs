@@ -31,10 +31,11 @@ async fn each_new_replica_gets_its_part_of_a_slow_backlog(db: Db) {
 }
 
 async fn a_relay_without_a_free_slot_leaves_other_topics_to_its_peers(db: Db) {
-    db.publish_all(&Task::numbered(64)).await;
+    db.publish_all(&Task::numbered(8)).await;
     let (gate, slow) = Recorder::gated();
-    let busy = relay!(db, ALL, slow).spawn();
-    slow.started(64).await;
+    // So small a relay keeps no slot for its other handlers.
+    let busy = relay!(db, ALL, slow; concurrency(8)).spawn();
+    slow.started(8).await;
     let quick = OtherTask {
         name: "quick".to_owned(),
         number: 0,
@@ -42,7 +43,7 @@ async fn a_relay_without_a_free_slot_leaves_other_topics_to_its_peers(db: Db) {
     let id = db.publish_all(&[quick]).await[0];
     // The busy relay has ten polls in which to claim it.
     tokio::time::sleep(millis(500)).await;
-    assert_eq!(busy.counts().claimed, 64);
+    assert_eq!(busy.counts().claimed, 8);
     let idle = relay!(db, ALL, Recorder::succeeding()).spawn();
     delivered(&db, id).await;
     gate.open();

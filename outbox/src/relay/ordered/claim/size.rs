@@ -107,6 +107,7 @@ impl<'r> LaneClaims<'r> {
         let is_awaited = |lane| gate.awaits(served.topic, lane);
         let loads = lane_loads(
             admission,
+            admission.slots.free_for(&served.limiter) > 0,
             states,
             budget,
             &mut holding.prefetch,
@@ -138,6 +139,7 @@ impl<'r> LaneClaims<'r> {
 /// Updates the prefetches of these lanes of a topic or a group, and returns their loads. Call it before the claim's bytes are reserved.
 pub(in crate::relay::ordered) fn lane_loads(
     admission: &Admission,
+    has_free_slot: bool,
     states: &LaneStates,
     budget: &QueueBudget,
     prefetches: &mut [LanePrefetch],
@@ -145,9 +147,10 @@ pub(in crate::relay::ordered) fn lane_loads(
     is_awaited: &dyn Fn(usize) -> bool,
 ) -> Vec<LaneLoad> {
     // Reading past a stalled call is only useful if another call can start.
-    let most_stalled = match admission.slots.free() {
-        0 => 0,
-        _ => admission.in_flight.capacity().quarter(),
+    let most_stalled = if has_free_slot {
+        admission.in_flight.capacity().quarter()
+    } else {
+        0
     };
     let has_room = budget.has_room();
     let has_reserve = budget.has_reserve();

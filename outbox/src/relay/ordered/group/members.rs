@@ -223,6 +223,9 @@ impl GroupClaims {
         let is_awaited = |lane| served.iter().any(|it| gate.awaits(it.topic, lane));
         let loads = lane_loads(
             admission,
+            served
+                .iter()
+                .any(|served| admission.slots.free_for(&served.limiter) > 0),
             states,
             budget,
             &mut group.prefetch,

@@ -3,7 +3,7 @@
 use super::*;
 
 fn admitted(availability: &Arc<Availability>) -> Admitted {
-    availability.admit(Instant::now()).expect("admitted")
+    availability.admit(Instant::now(), false).expect("admitted")
 }
 
 /// Ends the current wait.
@@ -21,11 +21,11 @@ fn only_one_trial_runs_at_a_time() {
         availability.missing(&first, Uuid::new_v4(), Duration::ZERO),
         FIRST_WAIT
     );
-    assert!(availability.admit(Instant::now()).is_none() && availability.waits().is_some());
+    assert!(availability.admit(Instant::now(), false).is_none() && availability.waits().is_some());
     waited(&availability);
     let trial = admitted(&availability);
     assert!(
-        availability.admit(Instant::now()).is_none(),
+        availability.admit(Instant::now(), false).is_none(),
         "a trial is running"
     );
     assert!(
@@ -45,7 +45,7 @@ fn a_trial_that_ends_without_an_answer_makes_room_for_the_next() {
     availability.missing(&admitted(&availability), Uuid::new_v4(), Duration::ZERO);
     waited(&availability);
     drop(admitted(&availability));
-    assert!(availability.admit(Instant::now()).is_some());
+    assert!(availability.admit(Instant::now(), false).is_some());
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn rounds_of_trials_grow_while_the_answers_are_ambiguous() {
     let mut rounds = Vec::new();
     for _ in 0..8 {
         let mut tried = 0;
-        while let Some(trial) = availability.admit(Instant::now()) {
+        while let Some(trial) = availability.admit(Instant::now(), false) {
             let delay = availability.ambiguous(&trial, Uuid::new_v4(), true, false);
             assert!(delay.is_some(), "no message is blamed");
             tried += 1;
@@ -124,7 +124,7 @@ async fn a_drain_gets_the_largest_round_however_long_a_refusal_takes() {
         let availability = Arc::new(Availability::default());
         let mut tried = 0;
         while tried <= 512 {
-            if let Some(trial) = availability.admit(Instant::now()) {
+            if let Some(trial) = availability.admit(Instant::now(), false) {
                 tokio::time::advance(Duration::from_millis(millis)).await;
                 availability.ambiguous(&trial, Uuid::new_v4(), true, false);
                 tried += 1;

@@ -20,7 +20,8 @@ CAST(LENGTH(payload) + IFNULL(LENGTH(headers), 0) AS SIGNED);
 -- name: claimed_columns
 -- The stored columns of `Claimed`.
 o.id, o.`key`, o.payload, o.headers, o.attempts, {{micros(o.created_at)}}, {{micros(o.available_at)}},
-    o.message_id, {{micros(o.expires_from)}}, o.expires_after_ms, o.on_expiry, o.dedup_window_ms;
+    o.message_id, {{micros(o.expires_from)}}, o.expires_after_ms, o.on_expiry, o.dedup_window_ms,
+    IF(o.attempts > 0, JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), ']'))), NULL);
 
 -- name: message_row_columns
 -- The columns of `MessageRow`.

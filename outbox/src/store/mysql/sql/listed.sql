@@ -16,6 +16,21 @@ WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.shar
 ORDER BY {{index_order}}
 LIMIT ?;
 
+-- name: newest_untried
+-- A postponement gives the attempt back, but sets `settled_at`.
+SELECT id FROM (
+    SELECT o.id, o.phase_at, o.seq, o.attempts, o.settled_at FROM `outbox` AS o FORCE INDEX (route)
+    WHERE NOT {{has_subscribers}}
+        AND (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+        AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
+            IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
+    ORDER BY /*!80001 o.topic DESC, o.subscriber DESC, o.lane DESC, o.blocked_key DESC, o.version DESC, o.sealed DESC, o.share DESC,
+        o.phase DESC, */ o.phase_at DESC, o.seq DESC, o.id DESC
+    LIMIT 10000) AS newest
+WHERE attempts = 0 AND settled_at IS NULL
+ORDER BY phase_at DESC, seq DESC, id DESC
+LIMIT ?;
+
 -- name: claimable
 SELECT {{claimed_columns}}, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM {{rows_by_id(?, listed)}}

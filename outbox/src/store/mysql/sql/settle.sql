@@ -47,7 +47,7 @@ UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]', is_dead INT PATH '$[2]', is_postponed INT PATH '$[3]',
     attempts INT PATH '$[4]', unsettled INT PATH '$[5]', text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[6]',
     due_in BIGINT PATH '$[7]', blocked_key BIGINT PATH '$[8]', retry_in BIGINT PATH '$[9]',
-    without_detail LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[10]')) AS lease
+    without_detail LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[10]', has_hung INT PATH '$[11]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
 SET o.fencing_token = NULL, o.state = IF(lease.is_dead, 'dead', 'pending'), o.unsettled = lease.unsettled,
     o.attempts = IFNULL(lease.attempts, GREATEST(o.attempts - lease.is_postponed, 0)),
@@ -59,6 +59,7 @@ SET o.fencing_token = NULL, o.state = IF(lease.is_dead, 'dead', 'pending'), o.un
     o.errors = IF(lease.text IS NULL, o.errors, CONVERT(JSON_REMOVE(
         JSON_INSERT({{append_error(CASE WHEN lease.is_postponed THEN lease.attempts ELSE o.attempts END, lease.text)}},
             CONCAT('$[', IF(lease.is_postponed, LEAST(JSON_LENGTH(o.errors), 9), 1000), '].postponed'), TRUE,
+            CONCAT('$[', IF(lease.has_hung, LEAST(JSON_LENGTH(o.errors), 9), 1000), '].hung'), TRUE,
             {{without_detail_path(lease.without_detail)}}, lease.without_detail),
         CONCAT('$[', IF(lease.is_postponed AND {{ends_with_postponement(o.errors)}}, LEAST(JSON_LENGTH(o.errors), 9) - 1, 1000), ']')
     ) USING utf8mb4) COLLATE utf8mb4_bin)

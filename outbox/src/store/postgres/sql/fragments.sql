@@ -103,18 +103,20 @@ CASE WHEN EXISTS (SELECT FROM sized WHERE bytes > <<1>>::bigint / <<2>>) THEN (
 -- name: claimed_columns
 -- The columns of `Claimed`, up to the current time.
 o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp();
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, statement_timestamp();
 
 -- name: unwritten_columns
 -- The columns of a claimed unwritten row, and its lane.
 o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000) AS attempts, o.created_at, o.available_at,
-    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid AS address, o.version,
+    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1 AS last_failure,
+    o.ctid AS address, o.version,
     CASE WHEN o.attempts > 0 THEN {{last_failed_attempt}} ELSE 0 END AS failed, o.sealed, o.seq, o.fencing_token, o.lane;
 
 -- name: snapshot_columns
 -- A claim's snapshot, in the shape of `unwritten_columns`. An empty claim gets no transaction id, so its commit writes nothing.
 NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL, pg_snapshot_xmin(pg_current_snapshot())::text::bigint,
-    NULL, NULL, NULL, NULL, NULL, NULL, CASE WHEN EXISTS (SELECT FROM recorded) THEN pg_current_xact_id()::text::bigint END, NULL, NULL;
+    NULL, NULL, NULL, NULL, NULL, NULL, NULL,
+    CASE WHEN EXISTS (SELECT FROM recorded) THEN pg_current_xact_id()::text::bigint END, NULL, NULL;
 
 -- name: record_cells
 -- Lists the rows <<1>> as in flight in their lanes. See `group_claim.sql` for the parameters. The subscriber is hidden in an aggregate.

@@ -134,8 +134,8 @@ WITH listed AS MATERIALIZED (
     WHERE o.id = ANY(ARRAY(SELECT id FROM fitting WHERE fencing_token IS NULL AND cell = ANY(ARRAY(SELECT cell FROM recorded))))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0 AND o.subscriber || '' = '' AND (o.topic = ANY($2)) IS TRUE
     RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid, o.version, {{last_failed_attempt}}, o.sealed, o.seq, o.fencing_token,
-        o.lane, text 'row', array_position($2, o.topic)
+        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, o.ctid, o.version, {{last_failed_attempt}}, o.sealed, o.seq,
+        o.fencing_token, o.lane, text 'row', array_position($2, o.topic)
 ), others AS MATERIALIZED (
     SELECT topics, recorded, ARRAY(
         SELECT "public"."outbox_queue_hash"(topic, '') FROM unnest(topics) AS topic
@@ -145,14 +145,14 @@ WITH listed AS MATERIALIZED (
         FROM listed OFFSET 0) AS unmerged
 )
 SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    dedup_window_ms, address, version, failed, sealed, seq, fencing_token, lane,
+    dedup_window_ms, last_failure, address, version, failed, sealed, seq, fencing_token, lane,
     'row' AS kind, n, NULL::int[] AS topics, NULL::int[] AS unknown, NULL::boolean AS is_complete
 FROM fitting WHERE fencing_token IS NOT NULL
 UNION ALL
 SELECT *, NULL, NULL, NULL FROM written
 UNION ALL
-SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, is_full OR rank IS NOT NULL, NULL, NULL,
-    lane, 'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
+SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
+    is_full OR rank IS NOT NULL, NULL, NULL, lane, 'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
     horizon.lane <> ALL(ARRAY(SELECT lane FROM fitting WHERE fencing_token IS NULL AND id NOT IN (SELECT id FROM written)))
     AND NOT EXISTS (SELECT FROM member AS m WHERE (
         SELECT l.holder = $16 AND l.fencing_token = $3[m.n] AND l.held_until > statement_timestamp() FROM "public"."outbox_lanes" AS l

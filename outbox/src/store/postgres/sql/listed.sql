@@ -13,6 +13,18 @@ WHERE {{in_bound_route}} AND unsettled > 0 AND state IN ('pending', 'processing'
 ORDER BY leased_until, id
 LIMIT $6;
 
+-- name: newest_untried
+-- A postponement gives the attempt back, but sets `settled_at`.
+SELECT id FROM (
+    SELECT id, available_at, seq, attempts, settled_at FROM "public"."outbox"
+    WHERE {{in_bound_route}} AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
+        AND available_at <= LEAST(statement_timestamp(), $7) AND NOT {{has_subscribers}}
+    ORDER BY available_at DESC, seq DESC, id DESC
+    LIMIT 10000) AS newest
+WHERE attempts = 0 AND settled_at IS NULL
+ORDER BY available_at DESC, seq DESC, id DESC
+LIMIT $6;
+
 -- name: claim
 -- `unsettled + 0` matches no partial index, which forces a lookup by id. A row may have been given a lane since it was listed.
 UPDATE "public"."outbox" AS o

@@ -114,11 +114,11 @@ SET state = CASE WHEN c.is_dead THEN 'dead' ELSE 'pending' END, unsettled = c.un
             || jsonb_build_array(jsonb_build_object(
                 'attempt', coalesce(c.attempts, LEAST(o.attempts + (o.state = 'pending' AND c.blocked_key IS NOT NULL)::int, 2000000000)),
                 'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', c.text)
-                || jsonb_strip_nulls(jsonb_build_object('without_detail', c.without_detail))
+                || jsonb_strip_nulls(jsonb_build_object('without_detail', c.without_detail, 'hung', nullif(c.has_hung, false)))
                 || CASE WHEN c.is_postponed THEN jsonb_build_object('postponed', true) ELSE jsonb_build_object() END) END
 FROM unnest($1::uuid[], $2::uuid[], $3::boolean[], $4::boolean[], $5::int[], $6::int[], $7::text[], $8::bigint[], $9::bigint[],
-    $10::bigint[], $11::text[])
-    AS c (id, fencing_token, is_dead, is_postponed, attempts, unsettled, text, due_in, blocked_key, retry_in, without_detail)
+    $10::bigint[], $11::text[], $12::boolean[])
+    AS c (id, fencing_token, is_dead, is_postponed, attempts, unsettled, text, due_in, blocked_key, retry_in, without_detail, has_hung)
 WHERE o.id = ANY(ARRAY[c.id]) AND o.fencing_token = c.fencing_token
     AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;

@@ -48,6 +48,6 @@
 (SELECT * FROM found LIMIT CASE WHEN NOT EXISTS (SELECT FROM recorded) THEN 1 END)
 UNION ALL
 SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL,
-    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint, NULL,
-    lane
+    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint,
+    NULL, lane
 FROM recorded;

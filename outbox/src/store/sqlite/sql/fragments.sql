@@ -21,7 +21,7 @@ octet_length(payload) + ifnull(octet_length(headers), 0);
 -- name: claimed_columns
 -- The stored columns of `Claimed`.
 id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    dedup_window_ms;
+    dedup_window_ms, iif(attempts > 1, json_extract(errors, '$[#-1]') || '', NULL);
 
 -- name: aged_errors
 -- For the test kit: the row's errors, with their times moved back by the first parameter.

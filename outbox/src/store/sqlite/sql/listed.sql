@@ -14,6 +14,19 @@ WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 
 ORDER BY leased_until, id
 LIMIT ?6;
 
+-- name: newest_untried
+-- A postponement gives the attempt back, but sets `settled_at`.
+SELECT id FROM (
+    SELECT id, available_at, attempts, settled_at FROM "main"."outbox" INDEXED BY "outbox_waiting"
+    WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+        AND state = 'pending' AND unsettled = 0 AND available_at <= min({{now}}, ifnull(?7, 253402300799999))
+        AND NOT {{has_subscribers(?1, ?2)}}
+    ORDER BY available_at DESC
+    LIMIT 10000)
+WHERE attempts = 0 AND settled_at IS NULL
+ORDER BY available_at DESC
+LIMIT ?6;
+
 -- name: claim
 -- A listed row may have been moved to a lane since it was listed.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"

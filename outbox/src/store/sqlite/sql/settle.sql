@@ -41,8 +41,8 @@ RETURNING id;
 
 -- name: change
 -- Applies one `RowChange` to the listed rows. ?3 to ?10 are its fields: `is_dead`, `is_postponed`, `attempts`, `unsettled`, `error`,
--- `due_in`, `blocked_key` and `retry_in`. ?11 is the blocked key's lane, and ?12 is the error without its detail. Looking up each
--- row's own values in a JSON parameter would take quadratic time, and an UPDATE cannot fix the order of a join.
+-- `due_in`, `blocked_key` and `retry_in`. ?11 is the blocked key's lane, ?12 the error without its detail, and ?13 its flag `hung`.
+-- Looking up each row's own values in a JSON parameter would take quadratic time, and an UPDATE cannot fix the order of a join.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET fencing_token = NULL, state = iif(?3, 'dead', 'pending'), attempts = ifnull(?5, max(attempts - ?4, 0)), unsettled = ?6,
     leased_until = iif(?6 > 0, {{now}}, NULL), settled_at = iif(?3 OR ?4, {{now}}, settled_at),
@@ -52,6 +52,6 @@ SET fencing_token = NULL, state = iif(?3, 'dead', 'pending'), attempts = ifnull(
         WHEN NOT ?4 THEN {{append_error(attempts, ?7)}}
         WHEN NOT {{ends_with_postponement(errors)}} THEN json_insert({{append_error(?5, ?7)}}, '$[#-1].postponed', json('true'))
         ELSE json_replace(errors, '$[#-1]', json_object('attempt', ?5, 'at', {{now}}, 'text', ?7, 'postponed', json('true'))) END,
-        {{without_detail_path(?12)}}, ?12) END
+        {{without_detail_path(?12)}}, ?12, iif(?13, '$[#-1].hung', '$[1000].hung'), json('true')) END
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
