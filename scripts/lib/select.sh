@@ -2,7 +2,7 @@
 # Decides which tests scripts/test runs, and which test programs it has to build for them.
 
 # Behaviours in these modules run on Postgres, MariaDB and SQLite in every run, because each database implements them differently.
-on_every_database='^(publish::(publishing|dropped_calls|transactions|due_times|plain_sql|raw_rows)|relay::(byte_budget|claims|leases|fences|outcomes|retries|simulation)|handle::postponements|receive::(storing|oversized)|operate::traffic|neighbours::restores|order|tables|generate::rows)::'
+on_every_database='^(publish::(publishing|dropped_calls|transactions|due_times|plain_sql|raw_rows)|relay::(byte_budget|claims|failing_dependencies|leases|fences|outcomes|retries|simulation)|handle::postponements|receive::(storing|oversized)|operate::traffic|neighbours::restores|order|tables|generate::rows)::'
 # These also run through the pooler in every run.
 through_the_pooler='^(publish::transactions|relay::(claims|fences))::'
 

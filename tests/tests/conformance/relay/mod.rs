@@ -9,6 +9,7 @@ mod counters;
 pub(crate) mod damaged;
 mod environments;
 mod expiries;
+mod failing_dependencies;
 mod fences;
 mod found_topics;
 mod free_slots;
