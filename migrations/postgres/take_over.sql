@@ -1,7 +1,7 @@
 -- Moves the unsent rows of the hand-written table "my_outbox" into the outbox, or fails and changes nothing. Stop the loop that sends
 -- them first. Triggers move the rows that old programs write later. Run the script in one transaction. You can run it again.
 --
--- Adapt the two places that are marked ADAPT, and the columns id, created_at and published_at wherever else they appear.
+-- Adapt the three places that are marked ADAPT, and the columns id, created_at and published_at wherever else they appear.
 
 -- No row may be written between the copy and the triggers.
 LOCK TABLE "my_outbox" IN SHARE ROW EXCLUSIVE MODE;
@@ -12,6 +12,8 @@ DECLARE
     mapped text[] := '{id, topic, key, payload, created_at}';
     ignored text[] := '{}';
     sent text := 'published_at';
+    -- ADAPT: the time zone in which your programs store times that have none, such as 'UTC'. A timestamptz needs no zone.
+    zone text := NULL;
     tables regclass[] := '"my_outbox"'::regclass || ARRAY(SELECT relid FROM pg_partition_tree('"my_outbox"'));
     writers text[];
     names text;
@@ -29,6 +31,20 @@ BEGIN
     IF names IS NOT NULL THEN
         RAISE 'the script does not know these columns of "my_outbox": %; map each one and list it as mapped, or list it as ignored', names;
     END IF;
+
+    SELECT string_agg(attname, ', ' ORDER BY attnum) INTO names FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+    WHERE attrelid = tables[1] AND attname = ANY (mapped)
+        AND (ARRAY[atttypid, typbasetype] && '{timestamp, date}'::regtype[]::oid[] OR attname = 'created_at' AND typcategory = 'S');
+    IF zone IS NULL AND names IS NOT NULL THEN
+        RAISE 'these columns of "my_outbox" have no time zone: %; set zone to the one in which your programs store them', names;
+    END IF;
+    -- Postgres would take an offset such as +09:00 for one west of Greenwich.
+    IF zone IS NOT NULL AND NOT EXISTS (SELECT FROM pg_timezone_names WHERE lower(name) = lower(zone)) THEN
+        RAISE '% is not the name of a time zone; set zone to a name such as UTC or Asia/Tokyo', zone;
+    END IF;
+    -- The script's last statement restores the session's zone, and so does a rollback.
+    PERFORM set_config('outbox.session_zone', current_setting('TimeZone'), true);
+    PERFORM set_config('TimeZone', coalesce(zone, 'UTC'), true);
 
     -- The trigger writes a fixed time into new rows.
     SELECT string_agg(DISTINCT rule, ', ') INTO names FROM (
@@ -72,11 +88,11 @@ $$;
 
 -- ADAPT: the message for one of your rows. Write NULL for what your table does not have.
 -- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
--- The headers are a JSON object. If a time has no time zone, add AT TIME ZONE 'UTC'.
+-- The headers are a JSON object. A time without a time zone is read in the zone above, whatever the writer's session has.
 -- The WHERE clause excludes the rows that your loop skips, for example with unsent.status <> 'cancelled'.
 CREATE OR REPLACE FUNCTION "public"."my_outbox_row"(unsent anyelement)
 RETURNS TABLE (id text, topic text, key text, payload json, created_at timestamptz, version integer, headers json, due_at timestamptz)
-LANGUAGE sql AS $$
+LANGUAGE sql SET TimeZone FROM CURRENT SET DateStyle = 'ISO, YMD' AS $$
     SELECT unsent.id::text,
         unsent.topic::text,
         unsent.key::text,
@@ -207,3 +223,9 @@ WHERE unsent.published_at IS NULL AND EXISTS (SELECT FROM "public"."my_outbox_ro
 -- DROP TABLE "my_outbox";
 -- DROP FUNCTION "public"."my_outbox_row", "public"."my_outbox_uuid", "public"."my_outbox_fault";
 -- DROP FUNCTION "public"."my_outbox_noted", "public"."my_outbox_handed_over";
+
+DO $$
+BEGIN
+    PERFORM set_config('TimeZone', current_setting('outbox.session_zone'), true);
+END
+$$;

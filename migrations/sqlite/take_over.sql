@@ -10,6 +10,7 @@ DROP VIEW IF EXISTS "my_outbox_row";
 -- ADAPT: the message for each of your rows. Write NULL for what your table does not have.
 -- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
 -- The headers are a JSON object. Times must be text that SQLite's date functions read, such as datetime(unsent.due, 'unixepoch').
+-- A time without an offset is read as UTC, so write datetime(unsent.name, 'utc') for a local time.
 -- The WHERE clause excludes the rows that your loop skips, for example with unsent.status <> 'cancelled'.
 CREATE VIEW "my_outbox_row" AS
 SELECT unsent.id AS "id",
@@ -33,14 +34,20 @@ WITH listed (mapped, ignored, sent) AS (SELECT 'id, topic, key, payload, created
 unknown (names) AS (
     SELECT group_concat(name, ', ') FROM listed, pragma_table_xinfo('my_outbox')
     WHERE NOT instr(lower(replace(printf(',%s,%s,%s,', mapped, ignored, sent), ' ', '')), lower(',' || name || ','))),
+local (times) AS (
+    SELECT group_concat(name, ', ') FROM listed, pragma_table_xinfo('my_outbox')
+    WHERE dflt_value LIKE '%localtime%' AND instr(lower(replace(printf(',%s,', mapped), ' ', '')), lower(',' || name || ','))
+        AND NOT EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'my_outbox_row' AND sql LIKE '%''utc''%')),
 -- The table's definition, without the usual check of the two times, which the mark satisfies.
 definition (rest) AS (
     SELECT replace(replace(replace(replace(replace(lower(sql), ' ', ''), char(34), ''), char(10), ''),
         sent || 'isnullor' || sent || '>=created_at', ''), sent || '>=created_at', '')
     FROM listed, sqlite_master WHERE type = 'table' AND name = 'my_outbox' COLLATE NOCASE)
-SELECT 1 FROM listed, unknown, definition WHERE json_extract('{}', CASE
+SELECT 1 FROM listed, unknown, local, definition WHERE json_extract('{}', CASE
     WHEN names IS NOT NULL
         THEN 'the script does not know these columns: ' || names || '; map each one and list it as mapped, or list it as ignored'
+    WHEN times IS NOT NULL
+        THEN 'these columns are in local time: ' || times || '; map each one with the modifier utc, and run the script in the same zone'
     WHEN rest LIKE '%' || sent || '%' || sent || '%'
         THEN 'marking a new row as sent could fail its INSERT, because ' || sent
             || ' is used by a constraint; add another column for the mark, and set it in the sent rows'

@@ -15,5 +15,6 @@ mod shop;
 mod status;
 mod take_over;
 mod take_over_shapes;
+mod take_over_times;
 mod transition;
 mod upgrades;

@@ -26,6 +26,11 @@ on_every_database! {
 
 pub(super) const TAKE_OVER: TableChange<'_> = TableChange::TakeOver { table: "events" };
 
+/// Adapts the script to the DATETIME columns that the tables have on MySQL.
+pub(super) fn in_utc(sql: &str) -> String {
+    sql.replace("'TIMESTAMP' AS created_zone", "'+00:00' AS created_zone")
+}
+
 async fn with_old_table(db: &Db, table: &str) -> Owned {
     let mut owned = Owned::like(db).await;
     owned.grant_on_mysql("LOCK TABLES").await;
@@ -64,7 +69,7 @@ async fn rows_keep_their_keys_and_their_order(db: Db) {
         .collect();
     db.execute(&(rows + &insert("events", 1, "bad", 1))).await;
 
-    run_by_client(db, &script(db, TAKE_OVER)).expect("takes over");
+    run_by_client(db, &in_utc(&script(db, TAKE_OVER))).expect("takes over");
     db.execute(&insert("events", 31, "a", 31)).await;
     let skipped = db.pick(
         " ON CONFLICT DO NOTHING",
@@ -73,7 +78,7 @@ async fn rows_keep_their_keys_and_their_order(db: Db) {
     );
     db.execute(&insert("events", 31, "a", 31).replace(';', skipped))
         .await;
-    run_by_client(db, &script(db, TAKE_OVER)).expect("runs again");
+    run_by_client(db, &in_utc(&script(db, TAKE_OVER))).expect("runs again");
     change(db, &["a"], 32..=32).await;
     eventually(LONG, || async { judge.count() }, |count| *count >= 32).await;
     relay.shutdown().await.expect("stops");
@@ -92,7 +97,7 @@ async fn the_script_fails_if_any_column_is_left_unadapted(db: Db) {
     ))
     .await;
     let write = |id| insert("events", id, "a", id).replace("topic", "kind");
-    let template = script(db, TAKE_OVER);
+    let template = in_utc(&script(db, TAKE_OVER));
     let renames = [
         (".topic", ".kind"),
         ("topic, key", "kind, key"),
@@ -142,7 +147,7 @@ async fn a_table_named_outbox_is_taken_over(db: Db) {
         .build()
         .expect("a name");
     each!(db, pool => outbox.migrate(pool).await).expect("installs");
-    let sql = each!(db, pool => outbox.script(pool, change)).expect("a script");
+    let sql = in_utc(&each!(db, pool => outbox.script(pool, change)).expect("a script"));
     run_by_client(db, &sql).expect("takes over");
     db.execute(&insert("outbox", 2, "a", 2)).await;
     assert_eq!(
@@ -176,7 +181,7 @@ async fn the_script_names_the_grant_that_the_old_writers_need(db: Db) {
             insert("events", n, "a", n)
         )
     };
-    let sql = script(db, TAKE_OVER);
+    let sql = in_utc(&script(db, TAKE_OVER));
     assert!(!sql.contains("SECURITY DEFINER"));
     let refusal = run_by_client(db, &sql).expect_err("would break the writer");
     admin.execute(&write(1)).await;
@@ -194,7 +199,7 @@ async fn rows_of_one_transaction_keep_their_order_despite_random_ids(db: Db) {
         "CREATE TABLE events AS SELECT gen_random_uuid() AS id, 'a' AS topic, 'a' AS key, n::text AS payload, now() AS created_at, \
          NULL::timestamp AS published_at FROM generate_series(1, 20) AS n",
     ).await;
-    let sql = script(&db, TAKE_OVER);
+    let sql = in_utc(&script(&db, TAKE_OVER));
     let refusal = run_by_client(
         &db,
         &format!("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; {sql}"),

@@ -5,7 +5,7 @@ use outbox_tests::{Db, each, on_every_database};
 use uuid::Uuid;
 
 use super::{
-    take_over::TAKE_OVER,
+    take_over::{TAKE_OVER, in_utc},
     upgrades::{run_by_client, script},
 };
 
@@ -67,7 +67,7 @@ fn insert(id: impl std::fmt::Display, columns: &[(&str, &str)]) -> String {
 }
 
 /// The numbers of messages in the outbox, and of unsent rows in the old table.
-async fn counts(db: &Db) -> (i64, i64) {
+pub(super) async fn counts(db: &Db) -> (i64, i64) {
     let unsent = db.scalar("SELECT count(*) FROM events WHERE published_at IS NULL");
     (db.count("1 = 1").await, unsent.await)
 }
@@ -82,15 +82,17 @@ async fn is_refused(db: &Db, sql: &str, text: &str, next: &str) {
 }
 
 /// Leaves out the statement, which MariaDB's client prints before its error.
-fn error_of(output: &str) -> &str {
+pub(super) fn error_of(output: &str) -> &str {
     output.rsplit("--------------").next().unwrap_or(output)
 }
 
 /// Applies those of the edits that this database's script has a place for.
 fn adapted(db: &Db, edits: &[(&str, &str)]) -> String {
-    edits.iter().fold(script(db, TAKE_OVER), |sql, (old, new)| {
-        sql.replace(old, new)
-    })
+    edits
+        .iter()
+        .fold(in_utc(&script(db, TAKE_OVER)), |sql, (old, new)| {
+            sql.replace(old, new)
+        })
 }
 
 async fn a_text_id_is_kept_only_if_it_is_a_uuid(db: Db) {
@@ -108,7 +110,7 @@ async fn a_text_id_is_kept_only_if_it_is_a_uuid(db: Db) {
         ids.map(|id| insert(id, &[])).collect::<String>()
     };
     db.execute(&rows(0)).await;
-    run_by_client(&db, &script(&db, TAKE_OVER)).expect("takes over");
+    run_by_client(&db, &in_utc(&script(&db, TAKE_OVER))).expect("takes over");
     db.execute(&rows(1)).await;
     assert_eq!(counts(&db).await, (8, 0));
     for id in kept {
@@ -135,7 +137,13 @@ async fn further_columns_must_be_mapped_or_ignored(db: Db) {
         "due meta revision status tries",
         "due, meta, revision, status, tries",
     );
-    is_refused(&db, &script(&db, TAKE_OVER), names, &insert(3, &[])).await;
+    is_refused(
+        &db,
+        &in_utc(&script(&db, TAKE_OVER)),
+        names,
+        &insert(3, &[]),
+    )
+    .await;
 
     let mut edits = vec![(
         "payload, created_at'",
@@ -155,6 +163,7 @@ async fn further_columns_must_be_mapped_or_ignored(db: Db) {
             ("NULL AS `version`", "unsent.revision AS `version`"),
             ("NULL AS `headers`", "unsent.meta AS `headers`"),
             ("NULL AS `due_at`", "unsent.due AS `due_at`"),
+            ("NULL AS due_zone", "'+00:00' AS due_zone"),
             ("WHERE TRUE", "WHERE status <> 'cancelled'"),
             ("version = CONVERT(NULL", "version = CONVERT(NEW.revision"),
             ("headers = CONVERT(NULL", "headers = CONVERT(NEW.meta"),
@@ -209,7 +218,7 @@ async fn further_columns_must_be_mapped_or_ignored(db: Db) {
 }
 
 async fn a_table_is_refused_if_the_mark_could_fail_an_insert(db: Db) {
-    let sql = script(&db, TAKE_OVER);
+    let sql = in_utc(&script(&db, TAKE_OVER));
     let refused = async || {
         db.execute(&insert(1, &[])).await;
         is_refused(&db, &sql, "could fail its INSERT", &insert(2, &[])).await;
@@ -255,7 +264,7 @@ async fn a_table_is_refused_if_the_mark_could_fail_an_insert(db: Db) {
 
 async fn a_later_row_that_is_no_message_stays_unsent_and_prevents_the_drop(db: Db) {
     create(&db, "bigint PRIMARY KEY", "").await;
-    run_by_client(&db, &script(&db, TAKE_OVER)).expect("takes over");
+    run_by_client(&db, &in_utc(&script(&db, TAKE_OVER))).expect("takes over");
     let rows = [
         insert(1, &[("payload", "<xml/>")]),
         insert(2, &[]),
@@ -283,7 +292,7 @@ async fn a_later_row_that_is_no_message_stays_unsent_and_prevents_the_drop(db: D
 
 async fn a_sent_row_reveals_that_later_rows_would_not_convert(db: Db) {
     create(&db, "bigint PRIMARY KEY", "").await;
-    let sql = script(&db, TAKE_OVER);
+    let sql = in_utc(&script(&db, TAKE_OVER));
     db.execute(&insert(
         1,
         &[
@@ -306,7 +315,7 @@ async fn two_unsent_rows_with_one_id_are_refused(db: Db) {
     db.execute(&(row("a") + &row("b"))).await;
     is_refused(
         &db,
-        &script(&db, TAKE_OVER),
+        &in_utc(&script(&db, TAKE_OVER)),
         "map the id to NULL",
         &row("c"),
     )
@@ -325,7 +334,7 @@ async fn two_unsent_rows_with_one_id_are_refused(db: Db) {
 
     // MySQL refuses such a table even while it is empty.
     if !matches!(db, Db::Mysql(_)) {
-        run_by_client(&db, &script(&db, TAKE_OVER)).expect("no id is unsent twice");
+        run_by_client(&db, &in_utc(&script(&db, TAKE_OVER))).expect("no id is unsent twice");
         db.execute(&(row("e") + &row("f"))).await;
         assert_eq!(counts(&db).await, (6, 0));
     }
@@ -351,7 +360,7 @@ async fn a_table_in_another_schema_is_checked_and_taken_over(db: Db) {
         let name = format!("{}.outbox", options.get_database().expect("a database"));
         outbox = db.outbox_builder().table(&name).build().expect("a name");
     }
-    let sql = each!(db, pool => outbox.script(pool, change)).expect("a script");
+    let sql = in_utc(&each!(db, pool => outbox.script(pool, change)).expect("a script"));
     let refusal = run_by_client(&db, &sql).expect_err("a column is unknown");
     assert!(error_of(&refusal).contains(": due;"), "{refusal}");
     db.execute(&there(format!(
@@ -376,7 +385,7 @@ async fn row_security_never_hides_rows_or_fails_a_writer(db: Db) {
         insert(1, &[])
     ))
     .await;
-    let sql = format!("SET LOCAL ROLE {role}; {}", script(&db, TAKE_OVER));
+    let sql = format!("SET LOCAL ROLE {role}; {}", in_utc(&script(&db, TAKE_OVER)));
     is_refused(&db, &sql, "NO FORCE ROW LEVEL SECURITY", &insert(2, &[])).await;
 
     let force = |word| format!("ALTER TABLE events {word} ROW LEVEL SECURITY;");
@@ -403,7 +412,7 @@ async fn rows_with_equal_times_are_ordered_by_their_uuidv7(db: Db) {
     }
     db.execute("UPDATE events SET key = key WHERE payload = '1'")
         .await;
-    run_by_client(&db, &script(&db, TAKE_OVER)).expect("takes over");
+    run_by_client(&db, &in_utc(&script(&db, TAKE_OVER))).expect("takes over");
     let order = db.scalars("SELECT payload::text::bigint FROM outbox ORDER BY available_at");
     assert_eq!(order.await, [1, 2, 3]);
 }

@@ -199,7 +199,7 @@ async fn a_migration_that_is_killed_can_be_run_again(db: Db) {
 async fn a_hand_written_outbox_can_be_migrated(db: Db) {
     let script = match db {
         Db::Postgres(_) => outbox_migrations::POSTGRES.take_over,
-        Db::Mysql(_) => outbox_migrations::MYSQL.take_over,
+        Db::Mysql(_) => &super::take_over::in_utc(outbox_migrations::MYSQL.take_over),
         Db::Sqlite(_) => outbox_migrations::SQLITE.take_over,
     };
     let ids: Vec<_> = (0..4).map(|_| uuid::Uuid::now_v7()).collect();
