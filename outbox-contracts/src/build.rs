@@ -89,7 +89,13 @@ impl Build {
 
     /// Parses a service file, or says what is wrong with it and where.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        let mut file = json::parse(text).map_err(|error| format!("not valid JSON: {error}"))?;
+        let mut file = json::parse(text).map_err(|error| {
+            if error.starts_with(json::TOO_LARGE) {
+                error
+            } else {
+                format!("not valid JSON: {error}")
+            }
+        })?;
         let routing = file.as_object_mut().and_then(|file| file.remove(ROUTING));
         let mut build = Self::from(Service::from_value(file)?);
         if let Some(routing) = routing {

@@ -5,13 +5,22 @@ use std::collections::HashSet;
 use serde::{Serialize, Serializer, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::document::excerpt;
+use crate::{document::excerpt, size};
+
+/// The beginning of the error about a file with too many values.
+pub(crate) const TOO_LARGE: &str = "the file has more than";
 
 /// Parses a file. A relay stores its service file as `include_str!` has read it, which keeps a byte-order mark.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if let Some(conflict) = merge_conflict(text) {
         return Err(conflict);
+    }
+    if let Some(line) = size::line_beyond_limit(text) {
+        return Err(format!(
+            "{TOO_LARGE} {} values by line {line}; check that it is the right file, or remove large examples and lists",
+            size::MOST_VALUES
+        ));
     }
     serde_json::from_str(text).map_err(|error| {
         let text = error.to_string();

@@ -15,6 +15,7 @@ mod json;
 pub mod package;
 pub mod schema;
 pub mod service;
+pub mod size;
 
 pub use self::json::{MERGE_CONFLICT, merge_conflict, payload_text, pretty};
 

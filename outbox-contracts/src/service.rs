@@ -5,11 +5,13 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{build::Build, json, schema::Schema};
+use crate::{build::Build, document::excerpt, json, schema::Schema};
 
 /// The member that marks a service file, and holds the number of its format.
 const MARK: &str = "x-outbox-service";
 const FORMAT: u64 = 1;
+/// The limit on a service's name and on a topic, in bytes. Reports and catalogues repeat them many times.
+const LONGEST_NAME: usize = 1_024;
 
 /// One build of a service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -123,6 +125,15 @@ impl Service {
     fn verify(&self) -> Result<(), String> {
         if self.name.trim().is_empty() {
             return Err("name: is empty".to_owned());
+        }
+        let published = self.publishes.iter().map(|schema| &schema.topic);
+        let read = self.reads.iter().map(|reader| &reader.topic);
+        let mut names = published.chain(read).chain([&self.name]);
+        if let Some(name) = names.find(|name| name.len() > LONGEST_NAME) {
+            return Err(format!(
+                "the name `{}` has more than {LONGEST_NAME} bytes; shorten it",
+                excerpt(name)
+            ));
         }
         for (at, schema) in self.publishes.iter().enumerate() {
             schema

@@ -153,7 +153,7 @@ pub(super) fn catalogue(args: &args::Catalogue) -> Result<(), Failure> {
     }
     let catalogue = Catalogue::new(&args.title, &services);
     for (name, text) in [
-        ("index.html", catalogue.page()),
+        ("index.html", catalogue.page().map_err(Failure::Usage)?),
         (
             "asyncapi.json",
             format!("{:#}\n", catalogue.asyncapi(&args.api_version)),

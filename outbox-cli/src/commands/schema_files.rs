@@ -12,6 +12,9 @@ use serde_json::Value;
 use super::contracts::files_in;
 use crate::{failure::Failure, show::tell};
 
+/// The limit on the size of all messages together. Each message holds its own copy of the files that it refers to.
+const MOST_VALUES: usize = 3_000_000;
+
 /// Returns the messages in the order of their topics and versions, without those that `skip` names.
 pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, Failure> {
     let mut paths = BTreeSet::new();
@@ -39,6 +42,8 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
         .for_each(|path| files.load(path, &allowed, file::text));
     let mut others = Vec::new();
     let mut used = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    let mut size = 0;
     for path in &paths {
         let name = path.to_string_lossy();
         let json = files.json(&name).unwrap_or(&Value::Null);
@@ -61,6 +66,11 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
         }
         match Message::from_files(&files, &name) {
             Ok(message) => {
+                size += message.size();
+                if size > MOST_VALUES {
+                    errors.push(format!("{name}: with their references and alternatives, the messages up to this one have more than {MOST_VALUES} values; pass fewer schema files at once"));
+                    return Err(failure(errors));
+                }
                 used.extend(message.sources().iter().cloned());
                 if let Some((first, message)) = messages.insert(
                     (message.topic().to_owned(), message.version()),
@@ -71,7 +81,8 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
                     errors.push(format!("{first} and {second} both describe {message}; remove one, or change its `x-outbox-version`"));
                 }
             }
-            Err(more) => errors.extend(more),
+            // Each message that refers to a faulty file reports the same error.
+            Err(more) => errors.extend(more.into_iter().filter(|error| seen.insert(error.clone()))),
         }
     }
     errors.extend(
@@ -90,9 +101,6 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
             }
         }
     }
-    // Each message that refers to a faulty file reports the same error.
-    let mut seen = BTreeSet::new();
-    errors.retain(|error| seen.insert(error.clone()));
     if errors.is_empty() && messages.is_empty() {
         errors.push(
             "every file is skipped or is a service file; name at least one message's schema"

@@ -2,7 +2,7 @@
 
 mod variables;
 
-use std::{ops::Range, path::Path};
+use std::{fs::File, ops::Range, path::Path};
 
 use outbox_contracts::file;
 use serde::Deserialize;
@@ -14,6 +14,9 @@ use toml::{
 pub(crate) use self::variables::Variables;
 use crate::failure::Failure;
 
+/// The size limit of the file. Parsed TOML can take several hundred times the size of its text.
+const LARGEST: usize = 1 << 20;
+
 /// The text of a configuration file.
 pub(crate) struct ConfigFile<'p> {
     path: &'p Path,
@@ -22,7 +25,8 @@ pub(crate) struct ConfigFile<'p> {
 
 impl<'p> ConfigFile<'p> {
     pub(crate) fn read(path: &'p Path) -> Result<Self, Failure> {
-        let text = file::read(path)
+        let text = File::open(path)
+            .and_then(|input| file::read_up_to(input, LARGEST))
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
         if let Some(line) = text.lines().position(|line| line.starts_with("<<<<<<< ")) {
             return Err(Failure::Usage(format!(

@@ -2,12 +2,15 @@
 
 use super::{Catalogue, Topic, diagram::diagram, escape, identifier};
 use crate::{
+    document::excerpt,
     schema::{Fields, Schema},
     service::Entry,
 };
 
 /// A diagram of more topics is unreadable. Each service's section has a diagram of its own.
 const MOST_IN_OVERVIEW: usize = 40;
+/// The limit on the page. Each field of a shared type is repeated wherever the type is used, so small files can give a huge page.
+const LARGEST_MIB: usize = 64;
 
 const HEAD: &str = r#"<!doctype html>
 <html lang="en">
@@ -19,9 +22,8 @@ const HEAD: &str = r#"<!doctype html>
 const LEGEND: &str = "<p class=\"quiet\">In the diagrams, a dashed arrow leads through a broker, and an orange topic lacks a publisher or a reader.</p>";
 
 impl Catalogue<'_> {
-    /// Renders the page.
-    #[must_use]
-    pub fn page(&self) -> String {
+    /// Renders the page, or names the topic at which it becomes too large.
+    pub fn page(&self) -> Result<String, String> {
         let title = escape(self.title);
         let topics = Vec::from_iter(self.topics.iter().map(|(name, topic)| (*name, topic)));
         let mut page = format!(
@@ -47,7 +49,10 @@ impl Catalogue<'_> {
             table(["Topic", "Published by", "Read by"], rows)
         );
         for (name, topic) in &topics {
-            page += &section("topic", name, &details(topic));
+            let room = (LARGEST_MIB << 20).saturating_sub(page.len());
+            let details = details(topic, room).ok_or_else(|| format!(
+                "the page grows beyond {LARGEST_MIB} MiB at the topic `{}`; pass fewer service files, or shorten long descriptions and lists", excerpt(name)))?;
+            page += &section("topic", name, &details);
         }
         page += "<h2>Services</h2>\n";
         for service in &self.services {
@@ -63,11 +68,12 @@ impl Catalogue<'_> {
                 )),
             );
         }
-        page + "</main>\n</html>\n"
+        Ok(page + "</main>\n</html>\n")
     }
 }
 
-fn details(topic: &Topic<'_>) -> String {
+/// Returns `None` if the details have more than `room` bytes.
+fn details(topic: &Topic<'_>, room: usize) -> Option<String> {
     let entries = |entries: &[Entry]| {
         let names = entries.iter().map(
             |Entry {
@@ -102,13 +108,13 @@ fn details(topic: &Topic<'_>) -> String {
         ],
         readers,
     );
-    html.extend(
-        topic
-            .messages()
-            .into_iter()
-            .map(|schema| message(topic, schema)),
-    );
-    html
+    for schema in topic.messages() {
+        html += &message(topic, schema);
+        if html.len() > room {
+            return None;
+        }
+    }
+    Some(html)
 }
 
 fn message(topic: &Topic<'_>, schema: &Schema) -> String {

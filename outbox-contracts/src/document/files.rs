@@ -77,7 +77,7 @@ impl Files {
     pub(super) fn insert(&mut self, name: &str, text: Result<&str, &String>, is_outside: bool) {
         let contents = text.map_err(String::clone).and_then(|text| {
             json::parse(text).map_err(|why| match why.starts_with("nested") {
-                _ if why.starts_with(json::MERGE_CONFLICT) => why,
+                _ if why.starts_with(json::MERGE_CONFLICT) || why.starts_with(json::TOO_LARGE) => why,
                 true => format!("{why}; move inner schemas to `$defs`"),
                 false => format!("not valid JSON: {why}; use straight double quotes, and no comments or trailing commas"),
             })

@@ -2,7 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use super::excerpt;
+use super::{drafts, excerpt};
+use crate::size;
 
 /// The keywords of the canonical form that restrict no value.
 pub const ANNOTATIONS: &[&str] = &[
@@ -123,6 +124,30 @@ pub fn children(keywords: &Map<String, Value>) -> impl Iterator<Item = (String, 
     keywords
         .iter()
         .flat_map(|(keyword, value)| schemas_in(keyword, takes(keyword), value))
+}
+
+/// The size of a schema without its inner schemas and its definitions.
+pub(crate) fn own_size(schema: &Value) -> usize {
+    let Value::Object(keywords) = schema else {
+        return size::of(schema);
+    };
+    let sizes = keywords.iter().map(|(keyword, value)| {
+        let inner = match (drafts::takes(keyword), value) {
+            _ if keyword == "$defs" || keyword == "definitions" => 0,
+            (Some(Takes::SchemasByName), Value::Object(named)) => {
+                let lists = named.values().filter(|part| part.is_array()).map(size::of);
+                named
+                    .keys()
+                    .map(|name| size::of_string(name))
+                    .chain(lists)
+                    .sum()
+            }
+            (Some(Takes::Schema | Takes::Schemas), _) => 0,
+            _ => size::of(value),
+        };
+        size::of_string(keyword) + inner
+    });
+    size::CONTAINER + sizes.sum::<usize>()
 }
 
 /// Whether two words differ only in case and separators, or in one letter or one swap. Short words do so by chance.

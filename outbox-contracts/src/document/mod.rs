@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 use outbox_text::needs_escape;
 use serde_json::Value;
 
+pub(crate) use self::keywords::own_size;
 pub use self::{
     alternatives::{Alternative, Node, Part, alternatives},
     conditions::{OPEN, open_member},
@@ -33,6 +34,9 @@ use crate::schema::Schema;
 
 /// The most parts that a schema may have.
 pub(crate) const MOST_PARTS: usize = 100_000;
+
+/// The most bytes of a pattern that is interpreted. Parsing a pattern can take several kilobytes for each of its bytes.
+pub const LONGEST_PATTERN: usize = 32 << 10;
 
 /// A message's schema file, with everything that it refers to.
 #[derive(Debug, Clone)]

@@ -12,8 +12,9 @@ use super::{
     uri,
 };
 
-/// Every nested id repeats the address of the enclosing one, so a longer id is not registered.
-const LONGEST_ID: usize = 2_048;
+/// Every nested id repeats the address of the enclosing one, and so does every anchor, so an id with a longer address is not
+/// registered.
+const LONGEST_ID: usize = 1_024;
 
 /// A schema within a file.
 #[derive(Clone)]
@@ -51,7 +52,8 @@ impl<'f> Node<'f> {
             .filter(|id| id.len() <= LONGEST_ID && !draft.ignores_siblings(schema))
             .map(|id| uri::split(id).0)
             .filter(|address| !address.is_empty())
-            .map(|address| uri::join(&self.base, address));
+            .map(|address| uri::join(&self.base, address))
+            .filter(|base| base.len() <= LONGEST_ID);
         Self {
             schema,
             file: self.file,

@@ -13,8 +13,10 @@ use super::{
     references::{Node, Resolver},
     uri,
 };
-use crate::schema::serde_model::notes;
+use crate::{schema::serde_model::notes, size::MOST_VALUES};
 
+/// The most errors, and the most unknown keywords, that are reported for one schema.
+const MOST_REPORTED: usize = 1_000;
 /// The value of a `$dynamicRef` that has no single target.
 const AMBIGUOUS: &str = "#outbox-ambiguous";
 /// The keywords that describe a message, and not its payload.
@@ -45,6 +47,7 @@ pub(super) fn rewrite<'f>(
         names: HashMap::new(),
         edges: Vec::new(),
         parts: 0,
+        values: 0,
     };
     let mut rewritten = Vec::new();
     while let Some(Target { node, name, .. }) = rewriter.targets.get(rewritten.len()).cloned() {
@@ -55,6 +58,7 @@ pub(super) fn rewrite<'f>(
         resolver,
         edges,
         parts,
+        values,
         ..
     } = rewriter;
     report
@@ -75,7 +79,7 @@ pub(super) fn rewrite<'f>(
             root.insert("$defs".to_owned(), Value::from_iter(rewritten));
         }
     }
-    (cycles.is_empty() && parts <= MOST_PARTS).then_some(root)
+    (cycles.is_empty() && parts <= MOST_PARTS && values <= MOST_VALUES).then_some(root)
 }
 
 #[derive(Clone)]
@@ -96,6 +100,8 @@ struct Rewriter<'f, 'r> {
     /// For each target up to the current one, the targets that it applies to its own value.
     edges: Vec<Vec<(usize, Node<'f>)>>,
     parts: usize,
+    /// The size of the canonical form so far. References to a schema and to its inner schemas each get a copy.
+    values: usize,
 }
 
 impl<'f> Rewriter<'f, '_> {
@@ -109,7 +115,7 @@ impl<'f> Rewriter<'f, '_> {
             );
         }
         let members = match node.schema {
-            _ if self.parts > MOST_PARTS => return true.into(),
+            _ if self.parts > MOST_PARTS || !self.fits(node) => return true.into(),
             Value::Object(members) => members,
             Value::Bool(_) => return node.schema.clone(),
             other => {
@@ -168,6 +174,18 @@ impl<'f> Rewriter<'f, '_> {
         schema.into()
     }
 
+    /// Counts a schema without its inner schemas against the limit, and returns whether to continue.
+    fn fits(&mut self, node: &Node<'f>) -> bool {
+        if self.values > MOST_VALUES {
+            return false;
+        }
+        self.values += keywords::own_size(node.schema);
+        if self.values > MOST_VALUES {
+            self.error(node, &format!("with its references, the schema has more than {MOST_VALUES} values; split the message, or remove large examples and lists"));
+        }
+        self.values <= MOST_VALUES
+    }
+
     /// Whether the canonical form keeps a keyword that is not a rule. Reports an unknown one.
     fn keeps(&mut self, node: &Node<'f>, keyword: &str) -> bool {
         if ANNOTATIONS.contains(&keyword) || keyword.starts_with("x-outbox") {
@@ -176,14 +194,16 @@ impl<'f> Rewriter<'f, '_> {
         if keyword == notes::KEYWORD {
             return node.place() == "#";
         }
-        if !keyword.starts_with("x-") {
+        if !keyword.starts_with("x-") && self.report.mistakes.len() < MOST_REPORTED {
             let keyword = excerpt(keyword);
             self.report.mistakes.extend(keywords::intended(&keyword).map(|rule| {
                 node.error(&format!("unknown keyword `{keyword}`; write `{rule}`, or `x-{keyword}` if it is an annotation"))
             }));
-            self.report.ignored.insert(format!(
-                "the keyword `{keyword}`, which has no meaning here"
-            ));
+            if self.report.ignored.len() < MOST_REPORTED {
+                self.report.ignored.insert(format!(
+                    "the keyword `{keyword}`, which has no meaning here"
+                ));
+            }
         }
         false
     }
@@ -307,6 +327,8 @@ impl<'f> Rewriter<'f, '_> {
     }
 
     fn error(&mut self, node: &Node<'f>, what: &str) {
-        self.report.errors.insert(node.error(what));
+        if self.report.errors.len() < MOST_REPORTED {
+            self.report.errors.insert(node.error(what));
+        }
     }
 }

@@ -11,6 +11,7 @@ use super::{
     },
     paths::{DEEPEST, MOST_STEPS, below, canonical, identity, is_within, split},
 };
+use crate::document::excerpt;
 
 /// A path, and the tags of the variants in which it exists.
 type Scope = (String, Vec<String>);
@@ -150,7 +151,11 @@ impl Fields {
             > 1;
         for one in alternatives {
             let tag = tag(&one, root).or_else(|| is_union.then(|| constant(&one, root))?);
-            let tags: Vec<_> = tags.iter().cloned().chain(tag).collect();
+            let tags: Vec<_> = tags
+                .iter()
+                .cloned()
+                .chain(tag.as_deref().map(excerpt))
+                .collect();
             let scope = (path.to_owned(), tags.clone());
             for (inner, schema) in inner_values(&one) {
                 match inner {

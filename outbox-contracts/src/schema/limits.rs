@@ -3,10 +3,18 @@
 use serde_json::Value;
 
 use super::Schema;
-use crate::document::{MOST_PARTS, canonical, children, excerpt, resolve};
+use crate::{
+    document::{MOST_PARTS, canonical, children, excerpt, own_size, resolve},
+    size,
+};
 
 /// The deepest nesting of schemas, with references followed.
 const DEEPEST: usize = 64;
+/// The size that counts as one further part, so that a long description or list cannot be copied as often as a plain schema.
+const VALUES_PER_PART: usize = 40;
+/// The limit on the size of all schemas, each multiplied by its depth. A walk through the fields copies a schema, and the path to it, at
+/// each level that encloses it.
+const MOST_COPIED: usize = 5_000_000;
 
 impl Schema {
     /// Checks the limits, and that each keyword has a value of the right kind. The error names the place.
@@ -20,6 +28,9 @@ impl Schema {
                 open: Vec::new(),
                 place: vec!["#".to_owned()],
                 parts: 0,
+                inline: 0,
+                path: 0,
+                copied: 0,
             };
             walk.size(root, 0)
                 .map_err(|what| format!("{self}, at `{}`: {what}", walk.place.join("/")))?;
@@ -35,6 +46,11 @@ struct Walk<'s> {
     /// The path to the current schema. An error leaves it at the offending place.
     place: Vec<String>,
     parts: usize,
+    /// The number of enclosing schemas, up to the last reference.
+    inline: usize,
+    /// The size of the names in `place`, beyond that of short names.
+    path: usize,
+    copied: usize,
 }
 
 impl<'s> Walk<'s> {
@@ -53,9 +69,14 @@ impl<'s> Walk<'s> {
             ));
         }
         self.open.push(schema);
+        let own = own_size(schema);
+        self.copied += own * (1 + self.inline) + self.path;
+        if self.copied > MOST_COPIED {
+            return Err("the schema is too large for its depth; move inner schemas to `$defs`, or shorten long names and texts".to_owned());
+        }
         self.parts += 1;
         let mut alternatives = 1_usize;
-        let mut parts = 1_usize;
+        let mut parts = 1 + own / VALUES_PER_PART;
         let target = schema["$ref"]
             .as_str()
             .and_then(|target| resolve(target, self.root));
@@ -69,6 +90,13 @@ impl<'s> Walk<'s> {
             let mut sizes = Vec::new();
             for (place, part) in group {
                 self.place.push(excerpt(place));
+                let outer = (self.inline, self.path);
+                self.inline = if keyword == "$ref" {
+                    0
+                } else {
+                    self.inline + 1
+                };
+                self.path += size::of_string(place) - 1;
                 let size = self.size(
                     part,
                     if is_same_value {
@@ -79,6 +107,7 @@ impl<'s> Walk<'s> {
                 )?;
                 sizes.push(if is_same_value { size } else { (1, size.1) });
                 self.place.pop();
+                (self.inline, self.path) = outer;
             }
             if is_choice {
                 sizes = vec![
@@ -95,7 +124,7 @@ impl<'s> Walk<'s> {
                 alternatives = alternatives.saturating_mul(more);
                 if parts.max(self.parts) > MOST_PARTS {
                     return Err(format!(
-                        "the schema expands to more than {MOST_PARTS} parts"
+                        "the schema expands to more than {MOST_PARTS} parts; split the message, or shorten long texts and lists"
                     ));
                 }
             }

@@ -8,11 +8,22 @@ use super::{
     paths::{below, canonical, is_annotation},
     rules::{Unit, enforced},
 };
+use crate::document::excerpt;
 
 /// The maximum depth to which a recursive type is expanded.
 const DEEPEST: usize = 6;
 /// The most nested values that are expanded. A type that contains itself in many fields would give millions.
 const MOST_PARTS: usize = 5000;
+/// Once the rows have this many bytes, nested values are no longer expanded, and long texts are shortened.
+const MOST_BYTES: usize = 8 << 20;
+/// The bytes that a row takes in addition to its texts.
+const EMPTY_ROW: usize = 128;
+
+/// The remainder of the limits.
+struct Left {
+    parts: usize,
+    bytes: usize,
+}
 
 /// The description of one field.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +44,10 @@ impl Schema {
     pub fn table(&self) -> Vec<Row> {
         let root = enforced(&canonical(&self.writes));
         let alternatives = normalize(&root, &root);
-        let mut left = MOST_PARTS;
+        let mut left = Left {
+            parts: MOST_PARTS,
+            bytes: MOST_BYTES,
+        };
         alternatives
             .iter()
             .flat_map(|one| fields(one, &root, "", 0, &mut left))
@@ -47,7 +61,7 @@ fn fields(
     root: &Value,
     path: &str,
     depth: usize,
-    left: &mut usize,
+    left: &mut Left,
 ) -> Vec<Row> {
     let mut rows = Vec::new();
     for (name, field) in properties(schema) {
@@ -61,12 +75,18 @@ fn fields(
         }
         let described = |one: &Normalized| one.get("description")?.as_str().map(str::to_owned);
         let description = alternatives.iter().find_map(described).unwrap_or_default();
-        rows.push(Row {
+        let is_full = left.bytes == 0;
+        let fitted = |text: String| if is_full { excerpt(&text) } else { text };
+        let row = Row {
             path: at.clone(),
-            kinds: kinds.join(" or "),
-            rules: rules.join(", "),
-            description,
-        });
+            kinds: fitted(kinds.join(" or ")),
+            rules: fitted(rules.join(", ")),
+            description: fitted(description),
+        };
+        let bytes =
+            EMPTY_ROW + row.path.len() + row.kinds.len() + row.rules.len() + row.description.len();
+        left.bytes = left.bytes.saturating_sub(bytes);
+        rows.push(row);
         for one in &alternatives {
             rows.extend(within(one, root, &at, depth + 1, left));
         }
@@ -80,12 +100,12 @@ fn within(
     root: &Value,
     path: &str,
     depth: usize,
-    left: &mut usize,
+    left: &mut Left,
 ) -> Vec<Row> {
-    if depth > DEEPEST || *left == 0 {
+    if depth > DEEPEST || left.parts == 0 || left.bytes == 0 {
         return Vec::new();
     }
-    *left -= 1;
+    left.parts -= 1;
     let mut rows = fields(schema, root, path, depth, left);
     for (keyword, at) in [("items", "[]"), ("additionalProperties", ".*")] {
         for each in schema

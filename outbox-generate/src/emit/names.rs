@@ -9,6 +9,9 @@ use crate::{
     shape::{Definitions, ROOT, Shape},
 };
 
+/// The name of a nested type repeats that of the enclosing type, so a longer name is cut.
+const LONGEST_TYPE: usize = 255;
+
 /// The identifiers of one message's types, by their `$ref`.
 pub(super) type Scope = BTreeMap<String, String>;
 
@@ -63,6 +66,8 @@ impl Names {
 
     /// Takes `wanted` if it is free, or else `fallback`, with a number if necessary.
     pub(super) fn of_type(&mut self, wanted: &str, fallback: &str) -> String {
+        let [wanted, fallback] =
+            [wanted, fallback].map(|name| &name[..name.floor_char_boundary(LONGEST_TYPE)]);
         let start = if fallback.starts_with(char::is_alphabetic) {
             ""
         } else {

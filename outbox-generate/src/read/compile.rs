@@ -22,6 +22,8 @@ use crate::{
 /// The work allowed for a schema, plus one step for each of its bytes. Nested alternatives multiply. Committed schema files can
 /// have 50,000 parts, and each part takes several steps.
 const MOST_STEPS: usize = 250_000;
+/// The most steps that a schema's bytes add. Each step can leave a shape in memory.
+const MOST_FURTHER_STEPS: usize = 350_000;
 /// A reference with further rules is expanded in place. Once the expansion has outgrown the file, a value that takes more steps than this
 /// gets a definition instead of further copies.
 const LARGEST_COPY: usize = 16;
@@ -38,6 +40,8 @@ pub(super) struct Compiled {
     pub(super) warnings: BTreeSet<String>,
     /// The places whose length is in graphemes.
     pub(super) graphemes: BTreeSet<String>,
+    /// The work that the definitions took.
+    pub(super) steps: usize,
 }
 
 /// A shape, or the reason why no value satisfies its rules. That is an error only if there is no other alternative.
@@ -67,6 +71,8 @@ pub(super) struct Compiler<'r> {
     /// The size of the schema, without white space.
     bytes: usize,
     steps: usize,
+    /// Further steps, which count against the limit but do not decide which values get a definition, and so never rename a type.
+    pub(super) surcharge: usize,
     is_stopped: bool,
 }
 
@@ -84,6 +90,7 @@ pub(super) fn compile(root: &Value) -> Result<Compiled, BTreeSet<String>> {
         exclusive: Vec::new(),
         bytes: root.to_string().len(),
         steps: 0,
+        surcharge: 0,
         is_stopped: false,
     };
     let mut definitions = Definitions::new();
@@ -127,6 +134,7 @@ pub(super) fn compile(root: &Value) -> Result<Compiled, BTreeSet<String>> {
     }
     Ok(Compiled {
         definitions,
+        steps: compiler.steps + compiler.surcharge,
         ..compiler.compiled
     })
 }
@@ -197,9 +205,9 @@ impl<'r> Compiler<'r> {
 
     /// Counts work against the limit, and returns whether to continue.
     pub(super) fn spend(&mut self, steps: usize, path: &str) -> bool {
-        let most = MOST_STEPS + self.bytes;
+        let most = MOST_STEPS + self.bytes.min(MOST_FURTHER_STEPS);
         self.steps = self.steps.saturating_add(steps);
-        if self.steps > most && !self.is_stopped {
+        if self.steps.saturating_add(self.surcharge) > most && !self.is_stopped {
             self.error(path, &format!("the schema expands to more than {most} parts; combine fewer `anyOf`, `oneOf` and `allOf` for one value"));
             self.is_stopped = true;
         }
@@ -208,6 +216,8 @@ impl<'r> Compiler<'r> {
 
     /// Counts a text that is copied into a shape.
     pub(super) fn spend_on(&mut self, text: &str, path: &str) -> bool {
+        // Generated code indents each line of a comment.
+        self.surcharge += text.matches('\n').count() / 4;
         self.spend(text.len() / 64, path)
     }
 

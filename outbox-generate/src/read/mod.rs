@@ -18,6 +18,7 @@ use std::{collections::BTreeSet, fmt};
 use outbox_contracts::{
     document::{Files, excerpt},
     schema::{Schema, Terms},
+    size,
 };
 use serde_json::Value;
 
@@ -29,6 +30,9 @@ use crate::{
 
 /// The library's limit on an expiry: 100 years.
 const LONGEST_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
+
+/// The values that take as much memory as the shapes of one step of compiling.
+const VALUES_PER_STEP: usize = 3;
 
 /// One version of a message, as its schema file describes it.
 #[derive(Debug)]
@@ -90,6 +94,15 @@ impl Message {
     #[must_use]
     pub fn sources(&self) -> &[String] {
         &self.sources
+    }
+
+    /// The message's size with its references and alternatives expanded, in the values of [`outbox_contracts::size`].
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let notes = self.reads.unchecked.iter().chain(&self.reads.warnings);
+        size::of(&self.schema.writes).max(size::of(&self.schema.reads))
+            + self.reads.steps * VALUES_PER_STEP
+            + notes.map(|note| size::of_string(note)).sum::<usize>()
     }
 
     /// The message's topic.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use outbox_contracts::document::{excerpt, format_patterns};
+use outbox_contracts::document::{LONGEST_PATTERN, excerpt, format_patterns};
 use regex_syntax::ast::ErrorKind;
 use serde_json::Value;
 
@@ -19,6 +19,8 @@ use crate::{
 const UNIT: &str = "x-outbox-length-unit";
 /// The limit on all patterns of a message together, with their repetitions written out.
 const MOST_STATES: usize = 1_000_000;
+/// The steps that each distinct pattern counts as, because its matcher can take tens of kilobytes.
+const STEPS_PER_PATTERN: usize = 100;
 
 impl Compiler<'_> {
     pub(super) fn text(&mut self, parts: &Parts<'_>, path: &str) -> Satisfiable {
@@ -94,7 +96,19 @@ impl Compiler<'_> {
     fn pattern_with(&mut self, source: &str, reason: String, path: &str) -> Option<Arc<Pattern>> {
         self.spend_on(source, path);
         let name = || format!("the pattern `{}`", excerpt(source));
+        if source.len() > LONGEST_PATTERN {
+            self.unchecked(
+                &name(),
+                path,
+                &format!(" (it has more than {LONGEST_PATTERN} bytes)"),
+            );
+            return None;
+        }
         if !self.patterns.contains_key(source) {
+            self.surcharge += STEPS_PER_PATTERN;
+            if !self.spend(0, path) {
+                return None;
+            }
             let pattern = match Pattern::new(source, reason).map_err(|error| *error) {
                 Ok(pattern) if pattern.states > MOST_STATES - self.states => {
                     Err("it is too large; use `maxLength` instead of a count".to_owned())

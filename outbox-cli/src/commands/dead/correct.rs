@@ -9,7 +9,7 @@ use std::{
 
 use outbox::operator::Correction;
 use outbox_contracts::file;
-use serde_json::Value;
+use serde::de::IgnoredAny;
 use uuid::Uuid;
 
 use crate::{
@@ -120,10 +120,11 @@ async fn ask(database: &Database, id: Uuid, corrected: &str, yes: bool) -> Resul
 /// Describes the top-level fields that were removed or added.
 fn difference(before: &str, after: &str) -> Option<String> {
     // The redrive rejects invalid JSON with an error of its own.
-    serde_json::from_str::<Value>(after).ok()?;
-    let fields = |json: &str| match serde_json::from_str(json) {
-        Ok(Value::Object(fields)) => fields.into_iter().map(|(name, _)| name).collect(),
-        _ => BTreeSet::new(),
+    serde_json::from_str::<IgnoredAny>(after).ok()?;
+    // Parsed values would take up to 90 times the payload's size.
+    let fields = |json: &str| {
+        let fields = serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json);
+        BTreeSet::from_iter(fields.unwrap_or_default().into_keys())
     };
     let before = fields(before);
     let after = fields(after);

@@ -6,6 +6,8 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
+use crate::document::LONGEST_PATTERN;
+
 pub(super) const MOST_STATES: usize = 20_000;
 const MATCH: usize = 0;
 
@@ -34,6 +36,9 @@ enum State {
 impl Automaton {
     /// Returns `None` if the pattern is too large, or has look-around, a back-reference or a word boundary.
     pub(super) fn new(pattern: &str) -> Option<Self> {
+        if pattern.len() > LONGEST_PATTERN {
+            return None;
+        }
         let pattern = regex_syntax::parse(pattern).ok()?;
         let properties = pattern.properties();
         let is_anchored = properties.look_set_prefix().contains(Look::Start);

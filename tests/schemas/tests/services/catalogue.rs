@@ -35,7 +35,9 @@ fn services() -> Vec<File> {
 
 #[test]
 fn the_page_shows_who_reads_each_field_and_keeps_names_as_text() {
-    let page = Catalogue::new(MARKUP, &services()).page();
+    let page = Catalogue::new(MARKUP, &services())
+        .page()
+        .expect("a small page");
     assert!(
         !page.contains("<img")
             && !page.contains("\"quoted")

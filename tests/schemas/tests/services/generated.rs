@@ -274,7 +274,10 @@ fn a_damaged_file_is_refused_or_checked_without_a_panic() {
                 damaged.name
             );
             let catalogue = Catalogue::new("Shop", std::slice::from_ref(&damaged));
-            assert!(!catalogue.page().contains("<b>") && catalogue.asyncapi("1").is_object());
+            assert!(
+                !catalogue.page().expect("a small page").contains("<b>")
+                    && catalogue.asyncapi("1").is_object()
+            );
         }
     }
     assert!(
