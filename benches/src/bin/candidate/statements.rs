@@ -115,7 +115,7 @@ async fn claim_all(
             watermark = watermark.max(row.try_get_unchecked(6)?);
             batch.ids.push(row.try_get(0)?);
             batch.tokens.push(token);
-            batch.addresses.push(Tid(row.try_get_unchecked(13)?));
+            batch.addresses.push(Tid(row.try_get_unchecked(14)?));
         }
         if batch.ids.is_empty() || handled.send(batch).await.is_err() {
             return Ok(());

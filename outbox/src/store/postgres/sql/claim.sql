@@ -112,7 +112,7 @@ WHERE o.ctid = ANY((
 
 -- name: claimed
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, statement_timestamp(), o.ctid;
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, CASE WHEN o.attempts > 1 THEN o.errors->>-1 END, statement_timestamp(), o.ctid;
 
 -- name: together
 -- `claim`, `unless_shared` and `unless_withheld` for several routes. The last column is the position of the row's route, counted from 0.

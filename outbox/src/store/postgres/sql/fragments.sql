@@ -100,15 +100,19 @@ CASE WHEN EXISTS (SELECT FROM sized WHERE bytes > <<1>>::bigint / <<2>>) THEN (
         WINDOW so_far AS (ROWS UNBOUNDED PRECEDING)) AS running
     WHERE total >= <<1>> LIMIT 1) END;
 
+-- name: last_failure
+-- The last entry of the errors, unless the row has only <<1>> attempts. A claim's UPDATE has already counted one.
+CASE WHEN o.attempts > <<1>> THEN o.errors->>-1 END;
+
 -- name: claimed_columns
 -- The columns of `Claimed`, up to the current time.
 o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, statement_timestamp();
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, {{last_failure(1)}}, statement_timestamp();
 
 -- name: unwritten_columns
 -- The columns of a claimed unwritten row, and its lane.
 o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000) AS attempts, o.created_at, o.available_at,
-    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1 AS last_failure,
+    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, {{last_failure(0)}} AS last_failure,
     o.ctid AS address, o.version,
     CASE WHEN o.attempts > 0 THEN {{last_failed_attempt}} ELSE 0 END AS failed, o.sealed, o.seq, o.fencing_token, o.lane;
 

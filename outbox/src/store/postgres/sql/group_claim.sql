@@ -134,7 +134,7 @@ WITH listed AS MATERIALIZED (
     WHERE o.id = ANY(ARRAY(SELECT id FROM fitting WHERE fencing_token IS NULL AND cell = ANY(ARRAY(SELECT cell FROM recorded))))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0 AND o.subscriber || '' = '' AND (o.topic = ANY($2)) IS TRUE
     RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, o.ctid, o.version, {{last_failed_attempt}}, o.sealed, o.seq,
+        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, {{last_failure(1)}}, o.ctid, o.version, {{last_failed_attempt}}, o.sealed, o.seq,
         o.fencing_token, o.lane, text 'row', array_position($2, o.topic)
 ), others AS MATERIALIZED (
     SELECT topics, recorded, ARRAY(

@@ -163,7 +163,7 @@ ORDER BY scanned.n;
 SELECT * FROM written
 UNION ALL
 SELECT o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000), o.created_at, o.available_at, o.message_id,
-    o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.errors->>-1, statement_timestamp(), o.version,
+    o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, {{last_failure(0)}}, statement_timestamp(), o.version,
     {{last_failed_attempt}}, o.sealed, o.seq, o.fencing_token
 FROM "public"."outbox" AS o
 WHERE o.ctid = ANY(ARRAY(SELECT row FROM fitting WHERE NOT is_written));
