@@ -113,8 +113,8 @@ impl Bulk {
 
     /// Changes at most this many messages per second; 0 is treated as 1.
     ///
-    /// The default for redrives and replays is 2,000, because the relays and the services that their handlers call have to keep
-    /// up. Other operations have no rate limit by default. Whatever the rate, the operation works at most a quarter of the time,
+    /// The default for redrives, retries and replays is 2,000, because the relays and the services that their handlers call have to
+    /// keep up. Other operations have no rate limit by default. Whatever the rate, the operation works at most a quarter of the time,
     /// so a rate above what it reaches in that time has no effect.
     ///
     /// ```no_run

@@ -47,7 +47,7 @@ const PAGE: u32 = 100;
 const COUNTED: u32 = 10_000;
 
 /// Default number of messages redriven per second.
-const REDRIVES: u32 = 2_000;
+pub(super) const REDRIVES: u32 = 2_000;
 
 impl Outbox {
     /// Gives access to this outbox's dead letters.

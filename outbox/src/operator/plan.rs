@@ -122,7 +122,7 @@ impl Bulk {
         Some(self.work.as_mut().ok()?.scope()?.entry.id)
     }
 
-    /// Reports on a [confirmed](Self::confirmed) redrive, discard, cancel or purge that runs elsewhere, such as in another process.
+    /// Reports on a [confirmed](Self::confirmed) redrive, discard, retry, cancel or purge that runs elsewhere, such as in another process.
     /// Call it on the same operation, with the plan and the [`journal_entry`](Self::journal_entry) of that run.
     ///
     /// # Errors

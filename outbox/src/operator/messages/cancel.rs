@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::Messages;
+use super::{Messages, PAGE};
 use crate::{
     Error,
     error::Context as _,
@@ -19,9 +19,6 @@ use crate::{
 };
 
 const CANCELLING: &str = "cancelling messages";
-
-/// The number of ids that are listed at a time. A page is much longer than a chunk, because each page visits all routes.
-const PAGE: u32 = 5_000;
 
 impl Messages {
     /// Deletes the [waiting](Self::waiting) messages of a topic and its subscribers, or of one subscriber such as

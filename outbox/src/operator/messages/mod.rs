@@ -1,6 +1,7 @@
-//! Reading and changing stored messages by their own ids. The submodules list, find and cancel them in bulk.
+//! Reading and changing stored messages by their own ids. The submodules list, find, retry and cancel them in bulk.
 
 mod cancel;
+mod retry;
 mod scan;
 mod waiting;
 
@@ -31,6 +32,9 @@ pub struct Messages {
     signature: Signature,
     limit: u32,
 }
+
+/// The number of ids that a bulk operation lists at a time. A page is much longer than a chunk, because each page visits all routes.
+const PAGE: u32 = 5_000;
 
 impl Outbox {
     /// Gives access to the stored messages: page through the waiting ones, find messages in all topics, run one now or cancel it.

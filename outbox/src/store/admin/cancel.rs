@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::{
-    Access, Admin,
+    Access, Admin, Executor,
     statement::{File, Statement, sql_file},
 };
 use crate::store::{DbTime, Dialect, Entry, Written, row::Columns as _};
@@ -55,14 +55,7 @@ impl Admin {
             if tx.dialect == Dialect::Postgres {
                 tx.take_from_lanes(ids).await?;
             }
-            let mut locked = ids.to_vec();
-            if tx.dialect != Dialect::Sqlite {
-                let rows = tx.rows(SQL.statement("lock").bind(ids)).await?;
-                locked = rows
-                    .iter()
-                    .map(|row| row.id(0))
-                    .collect::<Result<Vec<_>, _>>()?;
-            }
+            let locked = tx.lock_free(ids).await?;
             let delete = cancelling.statement("delete", &locked);
             let cancelled = tx.change(delete.waking()).await?;
             tx.note_change(Some(entry), cancelled).await
@@ -71,5 +64,16 @@ impl Admin {
         let cancelled = tx.end(cancelled).await;
         self.outbox.tell_relays(Written::default());
         cancelled
+    }
+}
+
+impl Executor<'_> {
+    /// Locks those of these rows that no other transaction has locked, and returns them.
+    pub(super) async fn lock_free(&mut self, ids: &[Uuid]) -> Result<Vec<Uuid>, sqlx::Error> {
+        if self.dialect == Dialect::Sqlite {
+            return Ok(ids.to_vec());
+        }
+        let rows = self.rows(SQL.statement("lock").bind(ids)).await?;
+        rows.iter().map(|row| row.id(0)).collect()
     }
 }

@@ -197,8 +197,8 @@ pub struct JournalEntry {
     /// The database role that performed the action.
     pub role: Option<String>,
     /// The action: `redrive`, `correct` (a redrive with a corrected payload, topic or headers), `discard`, `pause`, `resume`,
-    /// `purge`, `cancel`, `reschedule`, `run-now`, `dead-letter`, `pass-over`, `unorder`, `ungroup`, `erase`, `replay`, `unsubscribe`,
-    /// `adopt`, or `look` (viewing a payload, or exporting dead letters).
+    /// `purge`, `cancel`, `reschedule`, `run-now`, `retry`, `dead-letter`, `pass-over`, `unorder`, `ungroup`, `erase`, `replay`,
+    /// `unsubscribe`, `adopt`, or `look` (viewing a payload, or exporting dead letters).
     pub action: String,
     /// The topic, if the action applied to a single topic.
     pub topic: Option<String>,

@@ -30,6 +30,7 @@ pub(super) mod received_ids;
 pub(super) mod reconvert;
 pub(super) mod register;
 pub(super) mod retentions;
+mod retry;
 pub(super) mod routes;
 pub(super) mod scan;
 #[cfg(feature = "schedule")]

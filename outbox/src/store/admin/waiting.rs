@@ -36,11 +36,16 @@ pub(crate) enum WaitingChange {
 
 impl WaitingPosition {
     /// A position before all rows, because the table allows no time before 1970.
-    pub(crate) const START: Self = Self {
-        due_at: DbTime::from_micros(-1),
-        seq: 0,
-        id: Uuid::nil(),
-    };
+    pub(crate) const START: Self = Self::at(DbTime::from_micros(-1));
+
+    /// A position before all rows that are due later than this.
+    pub(crate) const fn at(due_at: DbTime) -> Self {
+        Self {
+            due_at,
+            seq: 0,
+            id: Uuid::nil(),
+        }
+    }
 
     fn read(row: &Row) -> Result<Self, sqlx::Error> {
         Ok(Self {

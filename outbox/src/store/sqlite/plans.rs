@@ -57,6 +57,7 @@ fn statements() -> Vec<Arc<str>> {
         include_str!("sql/lanes.sql"),
         include_str!("sql/purge.sql"),
         include_str!("sql/register.sql"),
+        include_str!("sql/retry.sql"),
         include_str!("sql/sources.sql"),
     ] {
         for (_, sql) in blocks(file) {

@@ -13,6 +13,8 @@ mod redrives;
 mod rehearsals;
 mod replays;
 mod retentions;
+mod retries;
+mod simultaneous_sweeps;
 mod statistics;
 mod stories;
 mod stories_in_combination;

@@ -207,6 +207,17 @@ o.state = 'pending'
     AND (?3 OR o.available_at <= TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND
         OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
+-- name: is_in_backoff
+-- The row has failed and waits for a retry, and no relay has tried it or put it off since the time ?2. A redriven row has no attempts,
+-- so `settled_at` shows that it was tried again. A row of an ordered topic that has no lane yet must keep its position.
+o.state = 'pending' AND o.unsettled = 0
+    AND IF(o.lane > 0, o.retry_at > UTC_TIMESTAMP(6),
+        o.available_at > UTC_TIMESTAMP(6) AND o.topic NOT IN (SELECT t.topic FROM `outbox_topics` AS t WHERE t.ordered))
+    AND (o.attempts > 0 OR o.settled_at IS NOT NULL AND JSON_LENGTH(o.errors) > 0)
+    AND NOT {{ends_with_postponement(o.errors)}}
+    AND (o.settled_at > TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND
+        OR IF({{last_error(at)}} REGEXP '^[0-9]{1,15}$', CAST({{last_error(at)}} AS SIGNED), 0) * 1000 > ?2) IS NOT TRUE;
+
 -- name: has_subscribers
 -- Binds a topic and a subscriber. Whether that queue holds published messages, and their topic has subscribers. It takes no locks.
 EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ? AND ? = '');

@@ -66,6 +66,17 @@ o.state || '' = 'pending'
     AND ($3 OR o.available_at <= timestamptz 'epoch' + $2 * interval '1 microsecond'
         OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
+-- name: is_in_backoff
+-- The row has failed and waits for a retry, and no relay has tried it or put it off since the time $2. A redriven row has no attempts,
+-- so `settled_at` shows that it was tried again. A row of an ordered topic that has no lane yet must keep its position.
+o.state || '' = 'pending' AND o.unsettled + 0 = 0
+    AND CASE WHEN o.lane > 0 THEN o.retry_at > statement_timestamp() ELSE o.available_at > statement_timestamp()
+        AND NOT EXISTS (SELECT FROM "public"."outbox_topics" AS t WHERE t.topic = o.topic COLLATE "C" AND t.ordered) END
+    AND (o.attempts > 0 OR o.settled_at IS NOT NULL AND jsonb_array_length(o.errors) > 0)
+    AND NOT {{ends_with_postponement(o.errors)}}
+    AND (o.settled_at > timestamptz 'epoch' + $2 * interval '1 microsecond'
+        OR jsonb_typeof(o.errors->-1->'at') = 'number' AND o.errors->-1->'at' > to_jsonb(($2::bigint + 500) / 1000)) IS NOT TRUE;
+
 -- name: is_not_held
 -- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
 (<<3>> IS NULL OR (

@@ -71,6 +71,16 @@ o.state = 'pending'
     AND (?3 OR o.available_at <= ?2
         OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
+-- name: is_in_backoff
+-- The row has failed and waits for a retry, and no relay has tried it or put it off since the time ?2. A redriven row has no attempts,
+-- so `settled_at` shows that it was tried again. A row of an ordered topic that has no lane yet must keep its position.
+o.state = 'pending' AND o.unsettled = 0
+    AND iif(o.lane > 0, o.retry_at > {{now}},
+        o.available_at > {{now}} AND o.topic NOT IN (SELECT t.topic FROM "main"."outbox_topics" AS t WHERE t.ordered))
+    AND (o.attempts > 0 OR o.settled_at IS NOT NULL AND json_array_length(o.errors) > 0)
+    AND NOT {{ends_with_postponement(o.errors)}}
+    AND max(ifnull(o.settled_at, 0), ifnull(CAST(json_extract(o.errors, '$[#-1].at') AS INTEGER), 0)) <= ?2;
+
 -- name: is_not_held
 -- Subscribers' copies do not hold the dedup key <<2>> of topic <<1>> against a message with the window <<3>>. See `Envelope::has_period`.
 (<<3>> IS NULL OR (SELECT sum(held.state <> 'dead') >= max(held.copies)
