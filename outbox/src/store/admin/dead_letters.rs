@@ -283,30 +283,37 @@ impl Admin {
         chunk: Chunk,
         entry: &Entry,
     ) -> Result<ChunkResult, sqlx::Error> {
+        let batch = match filter.is_by_reason() {
+            true => u64::from(CANDIDATES),
+            false => chunk.limit,
+        };
+        // Only the matches are locked. Another sweep would skip any further row that this one has locked, and leave it behind.
+        let search = self.search_dead(filter).await?;
+        let candidates = after(search.statement("sweep"), chunk.after).bind(batch);
+        let mut matches = Vec::new();
+        let mut next = None;
+        for row in self.read(candidates).await? {
+            if matches.len() as u64 == chunk.limit {
+                break;
+            }
+            let cursor = *next.insert(Cursor::of_listed(&row)?);
+            if filter.accepts(&row)? {
+                matches.push(cursor);
+            }
+        }
+        if matches.is_empty() {
+            return Ok(ChunkResult { changed: 0, next });
+        }
         let mut tx = self.executor(Access::Transaction).await?;
         let swept = async {
-            let batch = match filter.is_by_reason() {
-                true => u64::from(CANDIDATES),
-                false => chunk.limit,
-            };
-            let search = Search::prepare(&mut tx, filter).await?;
-            let next = after(search.statement("sweep"), chunk.after).bind(batch);
-            let mut cursors = Cursor::read(&tx.rows(next).await?)?;
-            let mut last = cursors.last().copied();
-            if filter.is_by_reason() {
-                search.retain_accepted(&mut tx, &mut cursors).await?;
-                if cursors.len() as u64 > chunk.limit {
-                    cursors.truncate(chunk.limit as usize);
-                    last = cursors.last().copied();
-                }
-            }
-            let ids: Vec<_> = cursors.iter().map(|cursor| cursor.id).collect();
+            let ids = Vec::from_iter(matches.iter().map(|letter| letter.id));
+            let locked = Cursor::read(&tx.rows(SQL.statement("lock").bind(&*ids)).await?)?;
+            // A row with another time was redriven in between, and may have died of another error.
+            let unchanged = matches.iter().filter(|letter| locked.contains(letter));
+            let ids = Vec::from_iter(unchanged.map(|letter| letter.id));
             let changed = action.apply(&mut tx, &ids, None).await?;
             tx.note_change(Some(entry), changed).await?;
-            Ok(ChunkResult {
-                changed,
-                next: last,
-            })
+            Ok(ChunkResult { changed, next })
         }
         .await;
         tx.end(swept).await
@@ -348,7 +355,7 @@ impl Cursor {
         cursors.collect()
     }
 
-    /// Reads the position of a row of the statement `list`.
+    /// Reads the position of a row of the statement `list` or `sweep`.
     fn of_listed(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
             id: row.id(0)?,

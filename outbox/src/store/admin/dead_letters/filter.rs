@@ -9,7 +9,7 @@ use super::{
         Executor,
         statement::{Statement, Value},
     },
-    CANDIDATES, Cursor, SQL, after, of_topic,
+    SQL, of_topic,
     reasons::{has_placeholders, has_reason, literal_parts},
 };
 use crate::{
@@ -48,7 +48,7 @@ impl Filter {
                 .is_some_and(|text| self.hides_details || has_placeholders(text))
     }
 
-    /// Whether a row of the statement `list` matches.
+    /// Whether a row of the statement `list` or `sweep` matches.
     pub(super) fn accepts(&self, row: &impl Columns) -> Result<bool, sqlx::Error> {
         if !self.is_by_reason() {
             return Ok(true);
@@ -138,36 +138,5 @@ impl<'f> Search<'f> {
         .bind(Value::Since(filter.since))
         .bind(filter.skips_erased)
         .bind(self.ids.as_deref().unwrap_or_default())
-    }
-
-    /// Keeps the matches among the rows that a sweep has locked. The statement `sweep` returns no errors, so this lists the same range.
-    pub(super) async fn retain_accepted(
-        &self,
-        tx: &mut Executor<'_>,
-        locked: &mut Vec<Cursor>,
-    ) -> Result<(), sqlx::Error> {
-        let (Some(oldest), Some(mut cursor)) = (locked.first().copied(), locked.last().copied())
-        else {
-            return Ok(());
-        };
-        // A list starts below its cursor, and has to include the newest locked row.
-        cursor.id = Uuid::from_u128(cursor.id.as_u128().saturating_add(1));
-        let mut accepted = BTreeSet::new();
-        // The range can be longer than one page, because it includes the rows that the sweep has skipped.
-        loop {
-            let list = after(self.statement("list"), Some(cursor)).bind(CANDIDATES);
-            let rows = tx.rows(list).await?;
-            for row in &rows {
-                cursor = Cursor::of_listed(row)?;
-                if self.filter.accepts(row)? {
-                    accepted.insert(cursor.id);
-                }
-            }
-            if rows.len() < CANDIDATES as usize || (cursor.at, cursor.id) <= (oldest.at, oldest.id)
-            {
-                locked.retain(|row| accepted.contains(&row.id));
-                return Ok(());
-            }
-        }
     }
 }

@@ -83,12 +83,18 @@ DELETE o FROM {{rows_by_id(?1, listed)}}
 WHERE o.state = 'dead';
 
 -- name: sweep
-SELECT o.id, {{micros(o.died_at)}}
+-- Like `list`, but oldest first.
+SELECT o.id, o.topic, o.subscriber, o.version, o.`key`, o.attempts, o.redrives, o.errors, {{micros(o.created_at)}}, {{micros(o.died_at)}}
 FROM <<letters>>
     AND {{dead_letter_filter}} AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?10 MICROSECOND), '1970-01-01')
     AND (?10 IS NULL OR (o.died_at, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?10 MICROSECOND), ?11))
 ORDER BY o.died_at, o.id
-LIMIT ?12
+LIMIT ?12;
+
+-- name: lock
+-- Locks a chunk of a sweep. Locked rows are skipped, because another transaction is already dealing with them.
+SELECT o.id, {{micros(o.died_at)}} FROM {{rows_by_id(?1, listed)}}
+WHERE o.state = 'dead'
 FOR UPDATE /*!80001 OF o */ SKIP LOCKED;
 
 -- name: discarded

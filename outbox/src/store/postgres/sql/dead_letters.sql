@@ -95,15 +95,21 @@ ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, subscriber = excluded.sub
 RETURNING noted.id;
 
 -- name: sweep
--- Locks the next chunk of a sweep. Locked rows are skipped, because another transaction is already dealing with them.
-SELECT o.id, coalesce(o.settled_at, o.created_at)
+-- Like `list`, but oldest first.
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text,
+    o.created_at, coalesce(o.settled_at, o.created_at)
 FROM <<letters>>
     AND {{dead_letter_filter}} AND coalesce(o.settled_at, o.created_at)
         >= coalesce(timestamptz 'epoch' + $10 * interval '1 microsecond', '-infinity')
     AND ($10::bigint IS NULL OR (coalesce(o.settled_at, o.created_at),
         o.id) > (timestamptz 'epoch' + $10 * interval '1 microsecond', $11::uuid))
 ORDER BY coalesce(o.settled_at, o.created_at), o.id
-LIMIT $12
+LIMIT $12;
+
+-- name: lock
+-- Locks a chunk of a sweep. Locked rows are skipped, because another transaction is already dealing with them.
+SELECT o.id, coalesce(o.settled_at, o.created_at) FROM "public"."outbox" AS o
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
 FOR UPDATE SKIP LOCKED;
 
 -- name: discarded

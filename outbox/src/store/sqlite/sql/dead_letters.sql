@@ -85,12 +85,18 @@ DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead';
 
 -- name: sweep
-SELECT o.id, ifnull(o.settled_at, o.created_at)
+-- Like `list`, but oldest first.
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at, ifnull(o.settled_at, o.created_at)
 FROM <<letters>>
     AND {{dead_letter_filter}} AND ifnull(o.settled_at, o.created_at) >= ifnull(?10, 0)
     AND (?10 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) > (?10, ?11))
 ORDER BY ifnull(o.settled_at, o.created_at), o.id
 LIMIT ?12;
+
+-- name: lock
+-- Reads a chunk of a sweep again. The transaction already has the file's write lock.
+SELECT o.id, ifnull(o.settled_at, o.created_at) FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'dead';
 
 -- name: discarded
 SELECT id, topic, subscriber, version, key, attempts, redrives, errors, created_at, died_at, reason, discarded_at
