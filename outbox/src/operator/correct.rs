@@ -30,6 +30,7 @@ pub struct Correction {
     topic: Option<String>,
     headers: Option<BTreeMap<String, String>>,
     payload: Option<String>,
+    redrives: Option<u32>,
 }
 
 /// A header that a publisher cannot set either.
@@ -84,8 +85,22 @@ impl Correction {
         self
     }
 
+    /// Applies the correction only if the message still has this number of [redrives](crate::operator::DeadLetter::redrives). Otherwise
+    /// the redrive returns `false`. Read the number before the payload, so that you never undo a correction that someone has made since.
+    ///
+    /// ```
+    /// let correction = outbox::operator::Correction::new().payload(r#"{"id": 42}"#).if_redrives(0);
+    /// ```
+    pub fn if_redrives(mut self, redrives: u32) -> Self {
+        self.redrives = Some(redrives);
+        self
+    }
+
     fn is_empty(&self) -> bool {
-        self.topic.is_none() && self.headers.is_none() && self.payload.is_none()
+        self.topic.is_none()
+            && self.headers.is_none()
+            && self.payload.is_none()
+            && self.redrives.is_none()
     }
 }
 
@@ -219,6 +234,7 @@ impl DeadLetters {
             topic,
             headers,
             payload,
+            redrives,
         } = correction;
         let headers = headers.map(|headers| check_headers(headers, self.max_headers));
         let payload = payload.map(|json| check_payload(&json, self.max_payload));
@@ -227,6 +243,7 @@ impl DeadLetters {
             headers: headers.transpose()?,
             payload: payload.transpose()?,
             of_type: None,
+            redrives,
         })
     }
 
@@ -257,6 +274,7 @@ struct Checked {
     payload: Option<(String, Depth)>,
     /// The message type of the payload, if it is known.
     of_type: Option<PayloadType>,
+    redrives: Option<u32>,
 }
 
 /// The message type of a corrected payload. It can replace a payload of any version from `oldest` to `version`.
@@ -285,6 +303,7 @@ impl Checked {
         Ok(row.filter(|row| {
             row.state == MessageState::Dead
                 && !row.is_erased
+                && self.redrives.is_none_or(|seen| seen == row.redrives)
                 && self.of_type.is_none_or(|of_type| of_type.fits(&row.route))
         }))
     }
@@ -340,6 +359,7 @@ impl Checked {
         };
         Ok(Corrected {
             route,
+            redrives: self.redrives,
             payload,
             version: self.of_type.map(|of_type| of_type.version),
             headers: self
@@ -423,6 +443,7 @@ impl fmt::Debug for Correction {
         f.debug_struct("Correction")
             .field("topic", &self.topic)
             .field("headers", &self.headers.as_ref().map(BTreeMap::keys))
+            .field("redrives", &self.redrives)
             .field("bytes", &self.payload.as_ref().map(String::len))
             .finish()
     }

@@ -132,7 +132,7 @@ impl Admin {
     }
 
     /// Makes a dead letter pending again, optionally with a correction. Returns false if no dead letter has this id, if it is erased,
-    /// or if its route has changed since the correction was prepared.
+    /// or if its route or its number of redrives has changed since the correction was prepared.
     pub(crate) async fn redrive(
         &self,
         id: Uuid,
@@ -252,7 +252,9 @@ impl Admin {
             let route = row.route(0)?;
             let is_erased = row.flag(9)?;
             if let Some(corrected) = corrected {
-                if is_erased || corrected.route != route {
+                let redrives = row.count(10)?;
+                let is_stale = corrected.redrives.is_some_and(|seen| seen != redrives);
+                if is_erased || is_stale || corrected.route != route {
                     return Ok(false);
                 }
                 tx.change(corrected.statement(id)).await?;
@@ -439,6 +441,8 @@ pub(crate) struct ChunkResult {
 pub(crate) struct Corrected {
     /// The route that the row had when the correction was validated and sealed.
     pub(crate) route: Route<String>,
+    /// The number of redrives that the row must have.
+    pub(crate) redrives: Option<u32>,
     pub(crate) payload: Option<String>,
     pub(crate) version: Option<i32>,
     /// A JSON object. `{}` removes the headers.

@@ -126,7 +126,11 @@ impl Admin {
             if tx.change(SQL.statement(name).bind(id).waking()).await? == 0 {
                 return Ok(false);
             }
-            tx.note_in(Some(row.queue(0)?.borrowed()), entry).await?;
+            let entry = Entry {
+                key: row.maybe_text(3)?,
+                ..entry.clone()
+            };
+            tx.note_in(Some(row.queue(0)?.borrowed()), &entry).await?;
             Ok(true)
         }
         .await;

@@ -114,7 +114,7 @@ async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
     assert!(secrets(&db).await > 10);
 
     let erased = erase(&db, false, false).await;
-    assert_eq!((erased.messages, erased.notes, erased.journal), (2, 1, 3));
+    assert_eq!((erased.messages, erased.notes, erased.journal), (2, 1, 4));
     assert!(erased.left.is_empty());
     assert_eq!(secrets(&db).await, 0);
     for id in [dead, kept] {
@@ -128,7 +128,7 @@ async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
     assert_eq!(again, Erased::default());
     let entries = each!(db, pool => db.outbox().journal(pool).limit(1).list().await);
     let entry = entries.expect("lists").remove(0);
-    assert_eq!((&*entry.action, entry.count), ("erase", 6));
+    assert_eq!((&*entry.action, entry.count), ("erase", 7));
 }
 
 async fn erase_keeps_pending_messages_unless_asked(db: Db) {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use outbox::operator::DeadLetters;
+use outbox::operator::{Correction, DeadLetters};
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{OtherTask, TASK, TASKS, Task},
@@ -34,7 +34,7 @@ on_every_database! {
         a_dead_letter_can_be_inspected,
         a_lost_connection_leaves_nothing_half_done,
     ],
-    servers: [a_redriven_row_survives_a_discard_that_waited],
+    servers: [a_redriven_row_survives_a_discard_that_waited, a_correction_that_waited_for_a_redrive_is_refused],
 }
 
 /// Inserts a message that was dead-lettered `secs_ago` with this error.
@@ -517,4 +517,20 @@ async fn a_redriven_row_survives_a_discard_that_waited(db: Db) {
     assert!(!discarded.expect("asks"), "it is not dead any more");
     assert_eq!(row(&db, id).await.state, "pending");
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_discarded").await, 0);
+}
+
+async fn a_correction_that_waited_for_a_redrive_is_refused(db: Db) {
+    let id = dead(&db, "a", "no", 10, &[]).await;
+    let correct = |redrives| {
+        letters(&db).redrive_corrected(id, Correction::new().payload("7").if_redrives(redrives))
+    };
+    // The message is redriven and dies again while the correction waits for its lock.
+    let mut tx = db.begin().await;
+    tx.execute("UPDATE outbox SET redrives = 1").await;
+    let stale = tokio::spawn(correct(0));
+    eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting == 1).await;
+    tx.commit().await;
+    assert!(!stale.await.expect("no panic").expect("asks"));
+    assert_eq!(row(&db, id).await.state, "dead");
+    assert!(correct(1).await.expect("corrects"));
 }

@@ -40,10 +40,9 @@ GROUP BY latest.topic, latest.subscriber, latest.error, latest.without_detail
 ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
--- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
--- replaced.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the payload only if it is being replaced.
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
-    IF(?2, o.`key`, NULL), IF(?2, o.payload, NULL), o.erased_at IS NOT NULL
+    o.`key`, IF(?2, o.payload, NULL), o.erased_at IS NOT NULL, o.redrives
 FROM `outbox` AS o
 WHERE o.id = ?1 AND o.state = 'dead'
 FOR UPDATE;

@@ -18,7 +18,7 @@ ORDER BY o.phase_at, o.seq, o.id
 LIMIT ?18;
 
 -- name: lock
-SELECT topic, subscriber, lane FROM `outbox` WHERE id = ?1 AND state = 'pending' FOR UPDATE;
+SELECT topic, subscriber, lane, `key` FROM `outbox` WHERE id = ?1 AND state = 'pending' FOR UPDATE;
 
 -- name: cancel
 DELETE FROM `outbox` WHERE id = ?1 AND state = 'pending';

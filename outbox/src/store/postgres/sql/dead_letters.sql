@@ -41,13 +41,12 @@ GROUP BY 1, 2, 3, 5
 ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
--- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
--- replaced.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the payload only if it is being replaced.
 --
 -- Here and below, `state || ''` matches no index, which forces a lookup by id. Otherwise the planner may scan all dead letters when
 -- its statistics say that there are none.
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
-    CASE WHEN $2 THEN o.key END, CASE WHEN $2 THEN o.payload::text END, o.erased_at IS NOT NULL
+    o.key, CASE WHEN $2 THEN o.payload::text END, o.erased_at IS NOT NULL, o.redrives
 FROM "public"."outbox" AS o
 WHERE o.id = $1 AND o.state || '' = 'dead'
 FOR UPDATE;

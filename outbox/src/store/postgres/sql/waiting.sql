@@ -23,7 +23,7 @@ ORDER BY 1, 2, 3
 LIMIT $6;
 
 -- name: lock
-SELECT o.topic, o.subscriber, o.lane FROM "public"."outbox" AS o WHERE o.id = $1 AND o.state || '' = 'pending' FOR UPDATE;
+SELECT o.topic, o.subscriber, o.lane, o.key FROM "public"."outbox" AS o WHERE o.id = $1 AND o.state || '' = 'pending' FOR UPDATE;
 
 -- name: cancel
 -- A pending row that has a token is in flight in its lane. `state || ''` matches no index, which forces a lookup by id.

@@ -39,10 +39,9 @@ GROUP BY topic, subscriber, error, without_detail
 ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
--- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
--- replaced.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the payload only if it is being replaced.
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
-    iif(?2, o.key, NULL), iif(?2, o.payload, NULL), o.erased_at IS NOT NULL
+    o.key, iif(?2, o.payload, NULL), o.erased_at IS NOT NULL, o.redrives
 FROM "main"."outbox" AS o
 WHERE o.id = ?1 AND o.state = 'dead';
 

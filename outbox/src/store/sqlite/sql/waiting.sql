@@ -14,7 +14,7 @@ LIMIT ?6;
 
 -- name: lock
 -- The transaction already has the file's write lock.
-SELECT topic, subscriber, lane FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1 AND state = 'pending';
+SELECT topic, subscriber, lane, key FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1 AND state = 'pending';
 
 -- name: cancel
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1 AND state = 'pending';
