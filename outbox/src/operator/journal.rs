@@ -84,7 +84,8 @@ impl Outbox {
 }
 
 impl Journal {
-    /// Selects only entries for this topic and its subscribers, or for one subscriber such as `orders.placed@mailer`.
+    /// Selects only entries for this topic and its subscribers, or for one subscriber such as `orders.placed@mailer`. Entries without a
+    /// topic are included, because they may concern this one: for example, a discard by error alone, or a pause of all topics.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

@@ -109,8 +109,9 @@ async fn each_change_is_journaled(db: Db) {
         }
     };
     assert_eq!(of(|journal, one| journal.message(one)).await, 3);
-    assert_eq!(of(|journal, _| journal.topic(TASK)).await, 5);
-    assert_eq!(of(|journal, _| journal.topic("lab.errand")).await, 0);
+    // The two entries without a topic may concern any topic.
+    assert_eq!(of(|journal, _| journal.topic(TASK)).await, 7);
+    assert_eq!(of(|journal, _| journal.topic("lab.errand")).await, 2);
     let rest =
         each!(db, pool => db.outbox().journal(pool).before(&entries[4]).limit(1).list().await);
     assert_eq!(rest.expect("lists"), entries[5..6]);

@@ -13,7 +13,7 @@ SELECT j.id, {{micros(j.at)}}, j.operator, j.role, j.action, j.topic, j.subscrib
     CASE WHEN NOT ?7 THEN j.replaced END
 FROM `outbox_journal` AS j
 WHERE j.part = 0
-    AND (?1 IS NULL OR j.topic = {{ascii(?1)}}
+    AND (?1 IS NULL OR j.topic IS NULL OR j.topic = {{ascii(?1)}}
         OR (j.topic = {{ascii(?2)}} AND j.subscriber = {{ascii(?3)}}))
     AND (?4 IS NULL OR j.message = ?4)
     AND (?5 IS NULL OR j.id < ?5)

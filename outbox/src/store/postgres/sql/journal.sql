@@ -13,7 +13,7 @@ SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.messag
     CASE WHEN NOT $7 THEN j.replaced END
 FROM "public"."outbox_journal" AS j
 WHERE j.part = 0
-    AND ($1::text IS NULL OR j.topic = $1 COLLATE "C" OR (j.topic COLLATE "C", j.subscriber) = ($2, $3))
+    AND ($1::text IS NULL OR j.topic IS NULL OR j.topic = $1 COLLATE "C" OR (j.topic COLLATE "C", j.subscriber) = ($2, $3))
     AND ($4::uuid IS NULL OR j.message = $4)
     AND ($5::uuid IS NULL OR j.id < $5)
 ORDER BY j.id DESC

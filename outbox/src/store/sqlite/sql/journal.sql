@@ -12,7 +12,7 @@ SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.messag
     (SELECT sum(part.count) FROM "main"."outbox_journal" AS part WHERE part.id = j.id), j.reason,
     CASE WHEN NOT ?7 THEN j.replaced END
 FROM "main"."outbox_journal" AS j
-WHERE j.part = 0 AND (?1 IS NULL OR j.topic = ?1 OR (j.topic, j.subscriber) = (?2, ?3))
+WHERE j.part = 0 AND (?1 IS NULL OR j.topic IS NULL OR j.topic = ?1 OR (j.topic, j.subscriber) = (?2, ?3))
     AND (?4 IS NULL OR j.message = ?4) AND (?5 IS NULL OR j.id < ?5)
 ORDER BY j.id DESC
 LIMIT ?6;
