@@ -55,6 +55,29 @@ impl Outbox {
         })
     }
 
+    /// Returns a copy of this outbox that marks its [journal](Self::journal) entries as those of one request, such as a submitted form.
+    /// If the request arrives again, [`JournalEntry::is_of_request`] shows what it has already changed.
+    ///
+    /// The number replaces the last, random bits of each entry's id, so derive it from something random.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid, request: u32) -> Result<(), outbox::Error> {
+    /// let outbox = outbox::Outbox::default().operated_by("ann").for_request(request);
+    /// let entries = outbox.journal(pool).message(id).list().await?;
+    /// if !entries.iter().any(|entry| entry.is_of_request(request)) {
+    ///     outbox.dead_letters(pool).redrive(id).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn for_request(&self, request: u32) -> Self {
+        self.signed(Signature {
+            request: Some(request),
+            ..self.signature()
+        })
+    }
+
     /// Queries the journal of operator actions, such as redrives, discards, corrections, payload views, pauses and
     /// purges. Each entry is written in the same transaction as its change, and is kept after the messages are deleted.
     ///

@@ -135,12 +135,19 @@ pub(crate) struct Entry {
 pub(crate) struct Signature {
     pub(crate) operator: Option<String>,
     pub(crate) reason: Option<String>,
+    pub(crate) request: Option<u32>,
+}
+
+/// Puts a request's number into the last 32 bits of an entry's id. They are random, so the ids stay unique and in order.
+fn marked(id: Uuid, request: u32) -> Uuid {
+    Uuid::from_u128((id.as_u128() >> 32 << 32) | u128::from(request))
 }
 
 impl Entry {
     pub(crate) fn new(signature: &Signature, action: &'static str) -> Self {
+        let id = Uuid::now_v7();
         Self {
-            id: Uuid::now_v7(),
+            id: signature.request.map_or(id, |request| marked(id, request)),
             part: 0,
             signature: signature.clone(),
             action,
@@ -218,6 +225,13 @@ pub struct JournalEntry {
 }
 
 impl JournalEntry {
+    /// Whether the entry was written [for this request](crate::Outbox::for_request). One in four billion other entries also passes, so
+    /// compare the action or the message too.
+    #[must_use]
+    pub fn is_of_request(&self, request: u32) -> bool {
+        self.id == marked(self.id, request)
+    }
+
     /// Reads the columns in the order of the fields. `subscriber` follows `topic`.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
