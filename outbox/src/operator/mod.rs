@@ -17,6 +17,7 @@ pub(crate) mod doctor;
 pub(crate) mod erase;
 mod export;
 mod grants;
+mod incidents;
 mod inventory;
 pub(crate) mod journal;
 mod messages;
@@ -49,6 +50,7 @@ pub use self::{
     doctor::Finding,
     erase::{Erase, Erased},
     export::Export,
+    incidents::Incident,
     inventory::Inventory,
     journal::Journal,
     messages::{Messages, Scan, Scanned, WaitingCursor, WaitingPage},

@@ -52,7 +52,7 @@ pub struct TopicStatus<'s> {
     pub failing_sources: Vec<&'s Endpoint>,
     /// Versions that have waiting messages and no live relay.
     pub unrouted: Vec<u32>,
-    /// The topic's own pause or, if it has rows, the pause that it inherits: that of a subscriber's topic, or that of all topics.
+    /// The topic's own pause or the one that it inherits: that of a subscriber's topic or, if it has rows, that of all topics.
     pub paused: Option<&'s Paused>,
     /// The current outage of the handler's or sink's dependency.
     pub unavailable: Option<&'s Unavailable>,
@@ -83,13 +83,17 @@ pub enum Problem {
     Late,
     /// An operator has paused delivery.
     Paused,
+    /// A dependency was unavailable at the last call, but no message is waiting or running, so nothing has tested it since. This needs no
+    /// attention.
+    WasUnavailable,
 }
 
 /// A topic is late if a message has been due for longer than this. Relays that keep up deliver sooner.
 const LATE: Duration = Duration::from_secs(60);
 
 impl Stats {
-    /// Lists every topic and subscriber that has messages, a relay or a pause, with the most severe problems first.
+    /// Lists every topic and subscriber that has messages, a relay or a pause, with the most severe problems first. The pause of a topic
+    /// that has only named subscribers is reported with them.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -126,7 +130,7 @@ impl Stats {
         let served = served
             .map(|(name, _)| name)
             .filter(|name| !name.ends_with('@'));
-        for name in served.chain(self.paused.iter().map(|paused| &paused.topic)) {
+        for name in served {
             let name = name_of(name);
             topics.entry(name).or_insert_with(|| TopicStatus::new(name));
         }
@@ -163,7 +167,20 @@ impl Stats {
                 pause_of(&self.paused, Queue::parse(&route.topic)).or(self.all_paused.as_ref());
         }
         for paused in &self.paused {
-            if let Some(topic) = topics.get_mut(name_of(&paused.topic)) {
+            let name = name_of(&paused.topic);
+            let mut has_subscribers = false;
+            for topic in topics.values_mut() {
+                if topic
+                    .name
+                    .split_once('@')
+                    .is_some_and(|(of, _)| of == paused.topic)
+                {
+                    topic.paused.get_or_insert(paused);
+                    has_subscribers = true;
+                }
+            }
+            if !has_subscribers || topics.contains_key(name) {
+                let topic = topics.entry(name).or_insert_with(|| TopicStatus::new(name));
                 topic.paused = Some(paused);
             }
         }
@@ -265,9 +282,10 @@ impl<'s> TopicStatus<'s> {
             .and_then(|activity| activity.bottleneck)
             .filter(|_| !self.is_stopped());
         let is_late = self.oldest_ready > Some(LATE) && !self.is_stopped() && bottleneck.is_none();
+        let is_idle = self.waiting() + self.running == 0;
         let all = [
             (Problem::Unrouted, !self.unrouted.is_empty()),
-            (Problem::Unavailable, self.unavailable.is_some()),
+            (Problem::Unavailable, self.unavailable.is_some() && !is_idle),
             (Problem::SourceFailing, !self.failing_sources.is_empty()),
             (Problem::Blocked, self.blocked_keys > 0),
             (Problem::Failing, self.failing > 0),
@@ -279,6 +297,10 @@ impl<'s> TopicStatus<'s> {
             ),
             (Problem::Late, is_late),
             (Problem::Paused, self.paused.is_some()),
+            (
+                Problem::WasUnavailable,
+                self.unavailable.is_some() && is_idle,
+            ),
         ];
         let found = all.into_iter().filter(|(_, is_there)| *is_there);
         found.map(|(problem, _)| problem).collect()
