@@ -6,7 +6,7 @@ use std::{
 };
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
-use outbox_text::needs_escape;
+use outbox_text::{abridged, needs_escape, with_ambiguity};
 pub(crate) use outbox_text::{age, counted, thousands};
 use shell_quote::{Bash, Quote as _};
 
@@ -187,6 +187,23 @@ pub(crate) fn handler(queue: &str) -> &str {
     queue.strip_suffix('@').unwrap_or(queue)
 }
 
+/// Formats a key of about `longest` characters at most, or `-` for none. It is quoted if it could otherwise be taken for another key.
+pub(crate) fn exact_key(key: Option<&str>, longest: usize) -> String {
+    let Some(key) = key.map(|key| abridged(key, longest)) else {
+        return "-".to_owned();
+    };
+    let is_clear = with_ambiguity(&key).all(|(_, is_ambiguous)| !is_ambiguous);
+    if is_clear && !matches!(&*key, "" | "-") && !key.starts_with('"') {
+        return key;
+    }
+    let escaped = with_ambiguity(&key).map(|(c, is_ambiguous)| match c {
+        '"' | '\\' | '\n' => c.escape_default().to_string(),
+        _ if is_ambiguous && c != ' ' => c.escape_unicode().to_string(),
+        _ => c.to_string(),
+    });
+    format!("\"{}\"", String::from_iter(escaped))
+}
+
 /// Truncates a text to fit a table cell.
 pub(crate) fn short(text: &str) -> String {
     cut(text, 80)
@@ -225,6 +242,23 @@ mod tests {
         assert_eq!(safe("two\nlines\r\t"), "two\\nlines\\u{d}\\u{9}");
         assert_eq!(safe("\u{202e}gnp.exe"), "\\u{202e}gnp.exe");
         assert_eq!(safe("grüße, 日本"), "grüße, 日本");
+    }
+
+    #[test]
+    fn keys_are_quoted_if_they_could_be_mistaken() {
+        assert_eq!(exact_key(None, 80), "-");
+        for (key, shown) in [
+            ("Zoë's shop", "Zoë's shop"),
+            ("-", r#""-""#),
+            ("", r#""""#),
+            (" a", r#"" a""#),
+            ("\" a\"", r#""\" a\"""#),
+            ("a\u{a0}b\n", r#""a\u{a0}b\n""#),
+        ] {
+            assert_eq!(exact_key(Some(key), 80), shown);
+        }
+        let long = |end: &str| exact_key(Some(&("x".repeat(80) + end)), 80);
+        assert_ne!(long("1"), long("2"));
     }
 
     #[test]

@@ -2,7 +2,11 @@
 //!
 //! This crate is an implementation detail of the `outbox` crate, without a stable API.
 
+mod exact;
 mod format;
 pub mod parse;
 
-pub use self::format::{age, counted, needs_escape, spaced_age, thousands};
+pub use self::{
+    exact::{abridged, fingerprint, with_ambiguity},
+    format::{age, counted, needs_escape, spaced_age, thousands},
+};

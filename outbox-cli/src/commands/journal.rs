@@ -11,7 +11,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::{cut, print, safe_json, short, table, tell, thousands, time},
+    show::{cut, exact_key, print, safe_json, short, table, tell, thousands, time},
 };
 
 /// The number of entries that `--json` holds at a time. Each can have a whole payload.
@@ -131,7 +131,7 @@ fn what(entry: &JournalEntry) -> String {
         entry
             .key
             .as_deref()
-            .map(|key| format!("key {}", short(key))),
+            .map(|key| format!("key {}", exact_key(Some(key), 80))),
     );
     what.extend(entry.filter.as_deref().map(short));
     match (what.is_empty(), &*entry.action) {

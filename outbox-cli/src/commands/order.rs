@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::{handler, print, safe_json, short, table, tell, thousands, time, word},
+    show::{exact_key, handler, print, safe_json, short, table, tell, thousands, time, word},
 };
 
 /// The count of a key's waiting messages stops at this number.
@@ -42,7 +42,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     let rows = keys.iter().map(|blocked| {
         let topic = are_of_subscribers.then(|| handler(&blocked.topic).to_owned());
         let row = [
-            blocked.key.as_deref().map(short).unwrap_or_default(),
+            exact_key(blocked.key.as_deref(), 80),
             blocked.blocker.state.to_string(),
             blocked.failed_at.map(time).unwrap_or_default(),
             waiting_count(blocked.waiting),

@@ -13,8 +13,8 @@ use crate::{
     failure::Failure,
     hint::OUTBOX,
     show::{
-        ago, counted, cut, handler, print, print_json, safe, safe_json, short, table, tell,
-        thousands, time, word,
+        ago, counted, cut, exact_key, handler, print, print_json, safe, safe_json, short, table,
+        tell, thousands, time, word,
     },
 };
 
@@ -161,10 +161,10 @@ fn for_people(story: &Story) -> String {
             "topic",
             format!("{}, version {}", handler(&story.topic), story.version),
         ),
-        ("key", story.key.clone().unwrap_or_else(|| "-".to_owned())),
+        ("key", exact_key(story.key.as_deref(), usize::MAX)),
     ]);
     if let Some(key) = &story.dedup_key {
-        facts.push(("dedup key", key.clone()));
+        facts.push(("dedup key", exact_key(Some(key), usize::MAX)));
     }
     facts.extend(story.source.clone().map(|name| ("source", name)));
     facts.extend(story.source_id.clone().map(|id| ("source id", id)));

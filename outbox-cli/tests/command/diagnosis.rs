@@ -70,3 +70,23 @@ async fn a_listed_reason_can_be_redriven() {
     assert_eq!(outbox(&db, &redrive).await.ok(), "2 messages redriven\n");
     db.remove().await;
 }
+
+#[tokio::test]
+async fn keys_that_differ_only_in_spaces_look_different() {
+    let db = Db::sqlite().await;
+    let id = settled(&db, "dead", "paid", "cust-3 ", "no")
+        .await
+        .to_string();
+    db.execute("UPDATE outbox SET lane = 8, blocked_key = 7")
+        .await;
+    let shows = async |args: &[&str]| _ = outbox(&db, args).await.has(r#""cust-3 ""#);
+    shows(&["keys", "paid"]).await;
+    shows(&["dead", "list"]).await;
+    shows(&["dead", "show", &id]).await;
+    shows(&["show", &id]).await;
+    outbox(&db, &["dead", "redrive", "--key", "cust-3 ", "--yes"])
+        .await
+        .ok();
+    shows(&["journal"]).await;
+    db.remove().await;
+}

@@ -10,7 +10,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::{ago, cut, print, print_json, short, table, tell, time, word},
+    show::{ago, exact_key, print, print_json, short, table, tell, time, word},
 };
 
 /// Longer keys are shortened, because the longest sets the width of every line.
@@ -72,7 +72,7 @@ async fn dead(database: &Database, page: &[DeadLetter], args: &List) -> Result<(
         let mut row = vec![
             letter.id.to_string(),
             letter::topic(&letter.topic),
-            cut(letter.key.as_deref().unwrap_or("-"), KEY_WIDTH),
+            exact_key(letter.key.as_deref(), KEY_WIDTH),
             ago(letter.died_at),
             letter.attempts.to_string(),
             letter.redrives.to_string(),

@@ -11,7 +11,7 @@ use crate::{
     commands::order::blocks_key,
     database::Database,
     failure::Failure,
-    show::{counted, print, print_json, safe, time},
+    show::{counted, exact_key, print, print_json, safe, time},
 };
 
 pub(super) async fn show(database: &Database, args: &Show) -> Result<(), Failure> {
@@ -53,7 +53,7 @@ fn for_people(letter: &DeadLetter) -> String {
                 letter.version
             ),
         ),
-        ("key", letter.key.clone().unwrap_or_else(|| "-".to_owned())),
+        ("key", exact_key(letter.key.as_deref(), usize::MAX)),
         ("published", time(letter.created_at)),
         ("dead since", time(letter.died_at)),
         ("attempts", attempts),
