@@ -11,6 +11,7 @@ mod look;
 #[cfg(test)]
 mod manual;
 mod migrate;
+mod reschedule;
 mod roles;
 mod web;
 
@@ -18,7 +19,6 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args as Group, Parser, Subcommand};
 use outbox_text::parse;
-use uuid::Uuid;
 
 pub(crate) use self::{
     cancel::Cancel,
@@ -27,6 +27,7 @@ pub(crate) use self::{
     install::{Completions, ManPages},
     look::{Erase, Find, Journal, Story},
     migrate::{Migrate, Tool},
+    reschedule::Reschedule,
     roles::{Doctor, Grants},
     web::Web,
 };
@@ -60,7 +61,7 @@ Exit codes:
   3  no matching message, or the message is not in the required state
   4  `check` found that the deploy would break something, or `doctor` found an error
   5  `check` could not determine whether the deploy is safe
-  6  `erase` left messages that have the key"
+  6  a bulk change left locked messages, or `erase` left messages that have the key"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -150,10 +151,11 @@ pub(crate) enum Command {
     ManPages(ManPages),
 }
 
-/// Show message counts by topic and state, and the live relays
+/// Show problems, message counts by topic and state, and the live relays
 ///
-/// For each topic and version, shows how many messages are due, delayed, running, kept (after delivery), dead, failing and postponed,
-/// and how long the oldest due message has been due. Then lists the relays seen in the last 30 s.
+/// Begins with the problems, most severe first, and what to do about them. For each topic and version, it then shows how many messages are
+/// due, delayed, running, kept (after delivery), dead, failing and postponed, and how long the oldest due message has been due. It ends
+/// with the relays seen in the last 30 s.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -174,53 +176,6 @@ pub(crate) struct Stats {
     /// Count all rows, instead of stopping at 10,000 per topic and state
     #[arg(long)]
     pub(crate) exact: bool,
-}
-
-/// Change when a pending message is due
-///
-/// If the topic has subscribers, the published id changes all copies of the message or none, and a copy's id changes only that copy.
-#[derive(Debug, Group)]
-#[command(after_help = "\
-Examples:
-  outbox reschedule 01890a5d-ac96-774b-bcce-b302099a8057 --now      also ends a backoff
-  outbox reschedule --topic reminders.due --dedup-key inv-42 --in 2h")]
-pub(crate) struct Reschedule {
-    #[command(flatten)]
-    pub(crate) message: Which,
-    #[command(flatten)]
-    pub(crate) when: When,
-}
-
-/// The new due time
-#[derive(Debug, Group)]
-#[group(required = true, multiple = false)]
-pub(crate) struct When {
-    /// Make the message due after this delay, such as 10m or 2h
-    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
-    pub(crate) r#in: Option<Duration>,
-    /// Make the message due immediately
-    #[arg(long)]
-    pub(crate) now: bool,
-}
-
-/// The message to change, by id or by topic and dedup key
-#[derive(Debug, Group)]
-#[group(required = true, multiple = true)]
-pub(crate) struct Which {
-    /// Message id
-    #[arg(value_parser = id::of_waiting, conflicts_with_all = ["topic", "dedup_key"])]
-    pub(crate) id: Option<Uuid>,
-    /// Topic of the message; use with --dedup-key
-    #[arg(long, requires = "dedup_key")]
-    pub(crate) topic: Option<String>,
-    /// Dedup key that the message was published with
-    #[arg(
-        long,
-        value_name = "KEY",
-        requires = "topic",
-        allow_hyphen_values = true
-    )]
-    pub(crate) dedup_key: Option<String>,
 }
 
 /// Options of a bulk change

@@ -37,7 +37,7 @@ impl Verb {
     }
 }
 
-/// Runs a bulk change. `bulk` is called twice: to count the messages, and to change them.
+/// Runs a bulk change. `bulk` is called to count the messages, to change them, and to count those that are left.
 pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Result<(), Failure> {
     let bulk = || match how.limit {
         Some(limit) => bulk().limit(limit),
@@ -61,7 +61,7 @@ pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Resu
         bar.set_style(style);
     }
     let done = Arc::new(AtomicU64::new(0));
-    let bulk = bulk().on_progress({
+    let change = bulk().on_progress({
         let bar = bar.clone();
         let done = Arc::clone(&done);
         move |changed| {
@@ -71,19 +71,34 @@ pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Resu
     });
     // With `--yes`, nobody has seen the count, and a script expects everything that matches to be changed.
     let confirmed = (!how.yes).then_some(plan);
-    let bulk = match confirmed {
-        Some(plan) => bulk.confirmed(plan),
-        None => bulk,
+    let change = match confirmed {
+        Some(plan) => change.confirmed(plan),
+        None => change,
     };
-    let bulk = match how.per_second {
-        Some(rate) => bulk.per_second(rate),
-        None => bulk,
+    let change = match how.per_second {
+        Some(rate) => change.per_second(rate),
+        None => change,
     };
-    let changed = bulk.await;
+    let changed = change.await;
     bar.finish_and_clear();
     let changed =
         changed.map_err(|error| interrupted(error, done.load(Ordering::Relaxed), verb))?;
     verb.told(changed)?;
+    // A replay leaves its originals as they are, so counting them again would not show what it has missed.
+    if changed < count && verb.does != "replay" {
+        let left = bulk()
+            .confirmed(plan)
+            .dry_run(true)
+            .await?
+            .min(count - changed);
+        if left > 0 {
+            return Err(Failure::Incomplete(format!(
+                "{} left to {}, because another transaction held a lock; run the command again to finish",
+                messages(left),
+                verb.does
+            )));
+        }
+    }
     if let Some(shortfall) = confirmed.and_then(|plan| plan.shortfall(changed)) {
         tell(&shortfall);
     }

@@ -28,7 +28,7 @@ pub(crate) enum Failure {
     Breaks,
     /// `check` has reported that it cannot decide.
     Unknown,
-    /// `erase` has left some of the data.
+    /// A bulk change has left some of its messages, or `erase` some of the data.
     Incomplete(String),
     /// Standard output was closed by its reader.
     Closed,

@@ -77,7 +77,7 @@ Examples:
   outbox journal --message 01890a5d-ac96-774b-bcce-b302099a8057
   outbox --as ann --because \"ticket 7\" dead redrive --topic orders.placed")]
 pub(crate) struct Journal {
-    /// Only entries for this topic
+    /// Only entries for this topic, and those without a topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
     /// Only actions that named this message by its id

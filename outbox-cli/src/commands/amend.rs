@@ -1,9 +1,10 @@
 //! `outbox cancel` and `outbox reschedule`.
 
 use outbox::operator::{Cancellation, MessageAction, MessageRef, Rescheduling};
+use uuid::Uuid;
 
 use crate::{
-    args::{Cancel, Reschedule, Which},
+    args::{Cancel, Reschedule},
     bulk::{self, Verb},
     database::{Database, Pool},
     failure::Failure,
@@ -45,11 +46,7 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
     if let Some(topic) = args.topic.as_deref().filter(|_| args.all) {
         return cancel_all(database, topic, &args).await;
     }
-    let message = named(Which {
-        id: args.id,
-        topic: args.topic,
-        dedup_key: args.dedup_key,
-    });
+    let message = named(args.id, args.topic, args.dedup_key);
     let outcome = in_transaction!(database, tx => database.outbox.cancel(message, &mut tx));
     let why = match outcome {
         Cancellation::Cancelled => return print("the message is cancelled"),
@@ -92,9 +89,22 @@ async fn cancel_all(database: &Database, topic: &str, args: &Cancel) -> Result<(
 
 pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<(), Failure> {
     let messages = || database.outbox.messages(&database.handle);
+    if let Some(topic) = args.topic.as_deref().filter(|_| args.all) {
+        const VERB: Verb = Verb {
+            does: "retry",
+            done: "made due",
+            next: None,
+        };
+        return match bulk::run(&VERB, &args.how, || messages().retry_all(topic)).await {
+            Err(Failure::Nothing(why)) => Err(Failure::Nothing(format!(
+                "{why}; only messages that have failed and are in backoff are retried"
+            ))),
+            outcome => outcome,
+        };
+    }
     // An ordered message cannot be moved, but its backoff can be ended. A role that may not read histories can still reschedule.
-    if args.when.now
-        && let Some(id) = args.message.id
+    if args.now
+        && let Some(id) = args.id
         && let Ok(stories) = messages().get(&[id]).await
         && stories
             .iter()
@@ -103,8 +113,8 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
     {
         return print(RESCHEDULED);
     }
-    let message = named(args.message);
-    let delay = args.when.r#in.unwrap_or_default();
+    let message = named(args.id, args.topic, args.dedup_key);
+    let delay = args.r#in.unwrap_or_default();
     let outcome =
         in_transaction!(database, tx => database.outbox.reschedule(message, delay, &mut tx));
     let why = match outcome {
@@ -125,10 +135,10 @@ fn gone() -> Failure {
     Failure::Nothing(format!("there is no such message: {}", super::story::GONE))
 }
 
-fn named(which: Which) -> MessageRef {
-    match (which.id, which.topic, which.dedup_key) {
-        (Some(id), ..) => id.into(),
-        (None, topic, key) => {
+fn named(id: Option<Uuid>, topic: Option<String>, key: Option<String>) -> MessageRef {
+    match id {
+        Some(id) => id.into(),
+        None => {
             // Clap requires either an id, or both a topic and a dedup key.
             MessageRef::dedup_key_of(topic.unwrap_or_default(), key.unwrap_or_default())
         }

@@ -18,7 +18,7 @@ use crate::{
     database::Database,
     failure::Failure,
     hint::OUTBOX,
-    show::print,
+    show::{print, tell},
 };
 
 pub(crate) async fn dead(database: &Database, args: Dead) -> Result<(), Failure> {
@@ -97,6 +97,11 @@ async fn discard(database: &Database, args: &Discard) -> Result<(), Failure> {
         done: "discarded",
         next: None,
     };
+    if !args.how.yes && !args.how.dry_run && bulk::has_terminal() {
+        tell(
+            "if a discarded message blocks its key, the later messages of that key are then delivered",
+        );
+    }
     if !args.ids.is_empty() {
         let discard = async |id: Uuid| letters(database).discard(id, &args.reason).await;
         let applies = async |id| Ok(letters(database).find(id).await?.is_some());

@@ -1,6 +1,7 @@
 //! `outbox stats`.
 
 mod causes;
+mod hints;
 mod prometheus;
 mod tables;
 

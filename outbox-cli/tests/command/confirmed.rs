@@ -4,13 +4,16 @@ use outbox_tests::{Db, on_every_database, wait::secs};
 
 use crate::{command, outbox, run_with, settled, terminal::answering, waiting};
 
-on_every_database![
-    a_discard_spares_messages_that_die_during_the_question,
-    a_discard_takes_no_new_dead_letters_in_place_of_confirmed_ones,
-    a_cancel_spares_messages_that_are_published_during_the_question,
-    a_complete_error_selects_only_itself,
-    a_dry_run_refuses_what_the_redrive_refuses,
-];
+on_every_database! {
+    all: [
+        a_discard_spares_messages_that_die_during_the_question,
+        a_discard_takes_no_new_dead_letters_in_place_of_confirmed_ones,
+        a_cancel_spares_messages_that_are_published_during_the_question,
+        a_complete_error_selects_only_itself,
+        a_dry_run_refuses_what_the_redrive_refuses,
+    ],
+    servers: [a_change_that_leaves_locked_messages_says_so_and_fails],
+}
 
 const DISCARD: [&str; 6] = ["dead", "discard", "--topic", "job", "--reason", "tests"];
 
@@ -27,6 +30,7 @@ async fn a_discard_spares_messages_that_die_during_the_question(db: Db) {
         code == 0 && shown.contains("discard 3 messages?"),
         "{shown}"
     );
+    assert!(shown.contains("the later messages of that key"), "{shown}");
     assert_eq!(db.count("\"key\" = 'late'").await, 20, "{shown}");
     assert_eq!(db.count("\"key\" = 'seen'").await, 0, "{shown}");
 }
@@ -156,4 +160,28 @@ async fn a_purge_takes_no_new_dead_letters_in_place_of_confirmed_ones() {
     assert!(shown.contains("0 messages purged"), "{shown}");
     assert_eq!(db.count("state = 'dead'").await, 2);
     db.remove().await;
+}
+
+async fn a_change_that_leaves_locked_messages_says_so_and_fails(db: Db) {
+    dead(&db, "a", "no", 2).await;
+    let id = db.uuid(settled(&db, "dead", "job", "a", "no").await);
+    let mut other = db.begin().await;
+    other
+        .execute(&format!("UPDATE outbox SET attempts = 4 WHERE id = {id}"))
+        .await;
+    let redrive = ["dead", "redrive", "--all", "--yes"];
+    let ran = outbox(&db, &redrive).await;
+    assert_eq!(
+        (ran.code, &*ran.out),
+        (6, "2 messages redriven\n"),
+        "{}",
+        ran.shown()
+    );
+    assert!(
+        ran.err.contains("1 message left to redrive"),
+        "{}",
+        ran.shown()
+    );
+    other.rollback().await;
+    outbox(&db, &redrive).await.has("1 message redriven");
 }

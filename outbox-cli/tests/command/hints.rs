@@ -267,6 +267,7 @@ async fn an_unnamed_handler_has_one_name_and_one_row(db: Db) {
     let counts = stats
         .ok()
         .lines()
+        .skip_while(|line| !line.contains("VERSION"))
         .skip(1)
         .take_while(|line| !line.is_empty());
     let counts = Vec::from_iter(

@@ -62,6 +62,7 @@ mod relay_tls;
 #[cfg(feature = "brokers")]
 mod relay_webhooks;
 mod released_migrations;
+mod retry_all;
 mod show;
 mod stats;
 mod story;

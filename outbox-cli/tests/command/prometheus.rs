@@ -28,7 +28,11 @@ async fn failing_messages_are_shown_with_their_error(db: Db) {
     let relay = relay!(db, TASKS, recorder; backoff(secs(600), secs(600)), jitter(0.0));
     assert_eq!(relay.drain().await.expect("drains").failed, 5);
     let shown = outbox(&db, &["stats"]).await;
-    let line = shown.ok().lines().find(|line| line.starts_with("lab.task"));
+    let mut counts = shown
+        .ok()
+        .lines()
+        .skip_while(|line| !line.contains("VERSION"));
+    let line = counts.find(|line| line.starts_with("lab.task"));
     let line = line.expect("its line");
     let counts: Vec<_> = line.split_whitespace().take(9).collect();
     let none_is_scheduled = ["lab.task", "1", "0", "0", "0", "0", "0", "-", "5"];

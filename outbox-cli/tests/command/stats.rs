@@ -1,4 +1,4 @@
-//! `outbox stats` shows rates and causes within 100 columns.
+//! `outbox stats` leads with the problems, and shows rates and causes within 100 columns.
 
 use outbox_tests::{Db, wait::secs};
 use serde_json::{Value, json};
@@ -68,5 +68,61 @@ async fn rates_and_causes_fit_100_columns() {
         (&json!(4.0), &json!(true))
     );
     assert_eq!(json["relays"][0]["endpoints"], endpoints);
+    db.remove().await;
+}
+
+#[tokio::test]
+async fn an_incident_takes_a_few_lines_at_the_top() {
+    let db = Db::sqlite().await;
+    let (mut routes, mut outages) = (Vec::new(), Vec::new());
+    let mut serve = |topic: &str, subscriber: &str, why: &str| {
+        routes.push(json!({"topic": topic, "subscriber": subscriber, "version": 1, "sealed": false, "share": 0, "ordered": true}));
+        outages.push(json!({"topic": topic, "subscriber": subscriber, "reason": why, "since": 1_700_000_000}));
+    };
+    serve("hooks", "", "HTTP 404");
+    for (subscriber, why) in [("mailer", "HTTP 503"), ("partner", "no answer")] {
+        for step in ["placed", "paid", "packed", "shipped", "closed"] {
+            serve(&format!("orders.{step}"), subscriber, why);
+            db.execute(&format!(
+                "INSERT INTO outbox (topic, subscriber, payload, lane, blocked_key) VALUES ('orders.{step}', '{subscriber}', '1', 8, 7)"
+            ))
+            .await;
+        }
+    }
+    settled(&db, "dead", "mails.due", "key", "no").await;
+    db.execute(&format!(
+        "INSERT INTO outbox_relays (id, routes, unavailable, seen_at) VALUES ('{}', '{}', '{}', {})",
+        uuid::Uuid::now_v7(),
+        Value::from(routes),
+        Value::from(outages),
+        db.ahead(secs(600))
+    ))
+    .await;
+
+    let ran = outbox(&db, &["stats"]).await;
+    let shown = ran.ok();
+    let problems = shown.split("\n\n").next().unwrap_or_default();
+    let lines = Vec::from_iter(
+        problems
+            .lines()
+            .skip(1)
+            .filter(|line| !line.starts_with(' ')),
+    );
+    let expected = [
+        ["5 topics of mailer", "HTTP 503"],
+        ["5 topics of partner", "no answer"],
+        ["5 topics of mailer", "5 keys blocked"],
+        ["5 topics of partner", "5 keys blocked"],
+        ["mails.due", "1 dead letter"],
+        ["hooks", "was unavailable"],
+    ];
+    assert_eq!(lines.len(), expected.len(), "{shown}");
+    for (line, [subject, problem]) in lines.into_iter().zip(expected) {
+        assert!(
+            line.starts_with(subject) && line.contains(problem),
+            "{shown}"
+        );
+    }
+    assert_eq!(shown.matches("outbox keys ").count(), 2, "{shown}");
     db.remove().await;
 }

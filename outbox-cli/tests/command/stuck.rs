@@ -32,7 +32,8 @@ async fn stuck_messages_are_found_explained_and_redriven(db: Db) {
 
     let stats = outbox(&db, &["stats"]).await;
     let stats = stats.ok();
-    let line = stats.lines().find(|line| line.starts_with("lab.task"));
+    let mut counts = stats.lines().skip_while(|line| !line.contains("VERSION"));
+    let line = counts.find(|line| line.starts_with("lab.task"));
     let cells: Vec<_> = line.expect("its line").split_whitespace().collect();
     assert_eq!(
         cells[..7],

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use outbox::operator::{LiveRelay, RouteStats, Stats};
 
-use super::causes::{Hint, hints, problems};
+use super::{
+    causes,
+    hints::{Hint, hints},
+};
 use crate::{
     hint::OUTBOX,
     show::{WIDTH, age, ago, cut, fitted_table, handler, safe, wrapped},
@@ -19,15 +22,19 @@ pub(super) fn text(stats: &Stats) -> String {
     if stats.routes.is_empty() && stats.relays.is_empty() && !is_paused && gaps.is_empty() {
         return "the outbox is empty, and no relay was seen in the last 30 s\n".to_owned();
     }
+    let incidents = stats.incidents();
     let mut sections = vec![
+        table(
+            &["TOPIC", "PROBLEM"],
+            incidents.iter().flat_map(causes::rows).collect(),
+        ),
+        gaps,
+        hints(stats, &incidents).iter().map(hint).collect(),
         counts(stats),
         postponed(stats),
         rates(stats),
-        table(&["TOPIC", "PROBLEM"], problems(stats)),
-        gaps,
         relays(stats),
         pauses(stats),
-        hints(stats).iter().map(hint).collect(),
     ];
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
