@@ -8,7 +8,8 @@ use outbox::{
 };
 
 use crate::{
-    Operator, builder::Operators, reasons::Reasons, recent::Recent, shown::COUNTED, tables::Tables,
+    Operator, builder::Operators, fields::Fields, pages::bulk::Ended, reasons::Reasons,
+    recent::Recent, repeated, shown::COUNTED, tables::Tables,
 };
 
 /// The shared state of the web page for one outbox.
@@ -16,6 +17,7 @@ pub(crate) struct App {
     pub(crate) tables: Box<dyn Tables>,
     pub(crate) outbox: Outbox,
     pub(crate) operators: Operators,
+    pub(crate) ended: Ended,
     /// For the operators who may see payloads, and so the details of errors.
     with_details: Caches,
     without_details: Caches,
@@ -33,6 +35,7 @@ impl App {
             tables,
             outbox,
             operators,
+            ended: Ended::default(),
             with_details: Caches::default(),
             without_details: Caches::default(),
         }
@@ -88,9 +91,10 @@ impl App {
         }
     }
 
-    /// The outbox with this operator's name. A change made through it fails if its journal entry cannot be written.
-    pub(crate) fn operated_by(&self, person: &Operator) -> Outbox {
-        self.outbox.operated_by(person.name())
+    /// The outbox with the operator who has submitted these fields. A change made through it fails if its journal entry cannot be written.
+    pub(crate) fn operated_by(&self, person: &Operator, fields: &Fields) -> Outbox {
+        let outbox = self.outbox.operated_by(person.name());
+        outbox.for_request(repeated::request(fields))
     }
 
     /// Clears the caches, so that the next response shows a change that was just made.

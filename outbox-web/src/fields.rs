@@ -30,6 +30,11 @@ impl Fields {
         found.map(|(_, value)| &**value)
     }
 
+    /// The unmodified value, or `None` if it is empty. In a key or a filter, every space counts.
+    pub(crate) fn exact(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|value| !value.is_empty())
+    }
+
     /// The trimmed value, or `None` if that is empty.
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
         Some(self.text(name).trim()).filter(|value| !value.is_empty())

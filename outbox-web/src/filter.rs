@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use outbox::operator::DeadLetters;
 
-use crate::{fields::Fields, shown::foreign};
+use crate::{fields::Fields, shown::exact};
 
 /// Selects the dead letters that match every field that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,11 +19,11 @@ pub(crate) struct Filter {
 impl Filter {
     /// Reads a filter from a query string or from the visible form fields.
     pub(crate) fn of(fields: &Fields) -> Self {
-        let given = |name| fields.given(name).map(str::to_owned);
+        let exact = |name| fields.exact(name).map(str::to_owned);
         Self {
-            topic: given("topic"),
-            key: given("key"),
-            error: given("error"),
+            topic: exact("topic"),
+            key: exact("key"),
+            error: exact("error"),
             reason: None,
         }
     }
@@ -31,12 +31,9 @@ impl Filter {
     /// Reads a filter that [`packed`](Self::packed) has encoded.
     pub(crate) fn unpacked(packed: &str) -> Self {
         let fields = Fields::read(packed.as_bytes());
-        let exact = |name| Some(fields.text(name).to_owned()).filter(|text| !text.is_empty());
         Self {
-            topic: exact("topic"),
-            key: exact("key"),
-            error: exact("error"),
-            reason: exact("reason"),
+            reason: fields.exact("reason").map(str::to_owned),
+            ..Self::of(&fields)
         }
     }
 
@@ -75,10 +72,10 @@ impl Filter {
     /// Describes the filter as a phrase that follows "dead letters".
     pub(crate) fn words(&self) -> Markup {
         html! {
-            @if let Some(topic) = &self.topic { " in topic " strong { (foreign(topic)) } }
-            @if let Some(key) = &self.key { " with key " strong { (foreign(key)) } }
-            @if let Some(error) = &self.error { " whose last error contains " q { (foreign(error)) } }
-            @if let Some(reason) = &self.reason { " with the reason " q { (foreign(reason)) } }
+            @if let Some(topic) = &self.topic { " in topic " strong { (exact(topic)) } }
+            @if let Some(key) = &self.key { " with key " strong { (exact(key)) } }
+            @if let Some(error) = &self.error { " whose last error contains " q { (exact(error)) } }
+            @if let Some(reason) = &self.reason { " with the reason " q { (exact(reason)) } }
         }
     }
 }

@@ -1,5 +1,9 @@
-//! The whitespace of a JSON payload. The page indents a payload for reading, and stores a correction in the layout of the original.
+//! The whitespace and the escapes of a JSON payload. The page indents a payload and escapes its invisible characters for reading, and
+//! undoes both when it stores a correction.
 
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::value::RawValue;
 
 use crate::shown::is_escaped;
@@ -11,7 +15,7 @@ pub(crate) enum Layout {
     Compact,
     /// A space after each comma and colon, as Python and the databases write JSON.
     Spaced,
-    /// Any other layout, which the editor shows unchanged. Browsers submit every line break as CRLF.
+    /// Any other layout, which the editor shows unchanged. A browser does not keep the kind of line break.
     Lf,
     Crlf,
 }
@@ -57,7 +61,7 @@ impl Layout {
     pub(crate) fn for_storage(self, edited: &str) -> String {
         match self {
             Self::Lf => return edited.replace("\r\n", "\n"),
-            Self::Crlf => return edited.to_owned(),
+            Self::Crlf => return edited.replace("\r\n", "\n").replace('\n', "\r\n"),
             _ if !is_json(edited) => return edited.to_owned(),
             Self::Compact | Self::Spaced => {}
         }
@@ -70,6 +74,52 @@ impl Layout {
         }
         text
     }
+}
+
+/// The strings of a payload that the editor shows with escapes, as they are stored.
+pub(crate) struct Originals(BTreeMap<String, String>);
+
+impl Originals {
+    pub(crate) fn of(json: &str) -> Self {
+        let strings = parts(json)
+            .into_iter()
+            .map(|part| (with_escapes(part), part.to_owned()));
+        Self(strings.filter(|(shown, stored)| shown != stored).collect())
+    }
+
+    /// Encodes the strings for a hidden field.
+    pub(crate) fn packed(&self) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode(String::from_iter(self.0.values().map(String::as_str)))
+    }
+
+    pub(crate) fn unpacked(packed: &str) -> Self {
+        let strings = BASE64_URL_SAFE_NO_PAD.decode(packed).unwrap_or_default();
+        Self::of(&String::from_utf8_lossy(&strings))
+    }
+
+    /// Gives each string that was not edited its stored form again.
+    pub(crate) fn restore(&self, edited: &str) -> String {
+        let parts = parts(edited).into_iter();
+        parts
+            .map(|part| self.0.get(part).map_or(part, String::as_str))
+            .collect()
+    }
+}
+
+/// Splits JSON before and after each string.
+fn parts(json: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    let (mut start, mut was_in_string) = (0, false);
+    for ((at, _), (_, in_string)) in json.char_indices().zip(characters(json)) {
+        if in_string != was_in_string {
+            // The closing quote belongs to the string.
+            let end = at + usize::from(was_in_string);
+            parts.push(&json[start..end]);
+            (start, was_in_string) = (end, in_string);
+        }
+    }
+    parts.push(&json[start..]);
+    parts
 }
 
 /// Pretty-prints JSON without changing its meaning: only whitespace between tokens changes, and invisible characters are escaped.

@@ -116,7 +116,7 @@ impl Operator {
         self
     }
 
-    /// Allows making waiting messages due now, which ends their delay or backoff.
+    /// Allows making waiting messages due now, which ends their delay or backoff, and retrying all of a topic's failing messages.
     ///
     /// ```
     /// let on_call = outbox_web::Operator::new("ann").may_run_now();

@@ -1,5 +1,5 @@
 // Refreshes the main element of a live page every few seconds, while the page is visible and the user is not interacting with it.
-// Also keeps a form from being submitted twice, and restores the pages that answer a form.
+// Also keeps a form from being submitted twice, restores the pages that answer a form, and keeps an edited payload through errors.
 "use strict";
 
 /** The first and the longest refresh interval in milliseconds. Most changes finish quickly, so early refreshes come faster. */
@@ -25,7 +25,7 @@ function isInUse(main) {
   const fields = [...main.querySelectorAll("input:not([type=hidden], [type=checkbox]), textarea")];
   return (
     main.matches(":active") ||
-    main.querySelector("input:checked") !== null ||
+    main.querySelector("input:checked, [data-edited]") !== null ||
     (!selection.isCollapsed && main.contains(selection.anchorNode)) ||
     fields.some((field) => field === document.activeElement || field.value !== field.defaultValue)
   );
@@ -54,7 +54,7 @@ function request(url, fields) {
 
 async function parse(response) {
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (!page.querySelector("main")) throw new Error("the response is not one of our pages");
+  if (!page.querySelector("#stale + main")) throw new Error("the response is not one of our pages");
   return page;
 }
 
@@ -164,10 +164,37 @@ function requestAgain() {
   return request(location.href, form === undefined ? undefined : `token=${token}&${form}`);
 }
 
+/** Submits an edited payload without leaving the page, because an error page of the browser or of a proxy would replace the edit. */
+async function submitEdit(form) {
+  const note = form.querySelector("[data-unsent]");
+  note.hidden = true;
+  let why = "The server did not answer.";
+  try {
+    const response = await request(form.action, new FormData(form));
+    why = `The answer, with status ${response.status}, did not come from this page. You may have to log in again in another tab.`;
+    const page = await parse(response);
+    if (response.redirected) return location.assign(response.url);
+    if (page.querySelector("textarea")) return show(page);
+    why = page.querySelector("main p").textContent;
+  } catch {
+    // `why` says how far the request got.
+  } finally {
+    submitted.delete(form);
+  }
+  note.textContent = `${why} Your edit is kept here.`;
+  note.hidden = false;
+}
+
 addEventListener("submit", (event) => {
   const form = event.target;
+  // Enter on a checkbox presses a button that submits nothing.
+  if (event.submitter?.formMethod === "dialog") return;
   if (submitted.has(form)) return event.preventDefault();
   submitted.add(form);
+  if (form.querySelector("textarea")) {
+    event.preventDefault();
+    return submitEdit(form);
+  }
   setTimeout(() => submitted.delete(form), RESUBMIT);
   addEventListener("pagehide", () => submitted.delete(form), { once: true });
 });

@@ -15,7 +15,7 @@ use crate::{
     around::around,
     failure::Failure,
     pages::{
-        all, bulk, correct, dead, find, journal, message, overview, pause,
+        all, bulk, correct, dead, find, journal, message, overview, pause, reasons,
         restore::{self, Repeatable},
         selection, topic, waiting,
     },
@@ -37,6 +37,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
                 .post(dead::by_form)
                 .layer(Extension(Repeatable)),
         )
+        .route("/reasons", get(reasons::show))
         .route("/waiting", get(waiting::show))
         .route("/journal", get(journal::show))
         .route("/find", repeatable(post(find::find)))
@@ -54,7 +55,12 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         )
         .route("/selection", repeatable(post(selection::start)))
         .route("/selection/run", post(selection::run))
-        .route("/selection/result", get(selection::result))
+        .route(
+            "/selection/result",
+            get(selection::result)
+                .post(selection::result_in_list)
+                .layer(Extension(Repeatable)),
+        )
         .route("/bulk", repeatable(post(bulk::ask)))
         .route("/bulk/run", post(bulk::run))
         .route("/bulk/progress", repeatable(post(bulk::progress)))

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-use outbox_text::needs_escape;
+use outbox_text::{abridged, needs_escape, with_ambiguity};
 pub(crate) use outbox_text::{spaced_age as age, thousands};
 
 /// The limit at which message counts stop.
@@ -20,6 +20,31 @@ pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
     match text.char_indices().nth(longest) {
         None => foreign(text),
         Some((at, _)) => html! { bdi { (visible(&text[..at])) "…" } },
+    }
+}
+
+/// Like [`foreign`], for a key or a filter. It also marks the spaces and other characters that could be overlooked.
+pub(crate) fn exact(text: &str) -> Markup {
+    const SPACE: char = '␣';
+    html! {
+        bdi {
+            @if text.is_empty() { span.code { "empty" } }
+            @for (c, is_ambiguous) in with_ambiguity(text) {
+                @if c == ' ' && is_ambiguous {
+                    span.code title="a space" { (SPACE) }
+                } @else if is_ambiguous || c == SPACE {
+                    span.code { (c.escape_unicode().to_string()) }
+                } @else { (c) }
+            }
+        }
+    }
+}
+
+/// Renders a key in a table, or says that there is none.
+pub(crate) fn short_key(key: Option<&str>) -> Markup {
+    match key {
+        Some(key) => exact(&abridged(key, 80)),
+        None => html! { em { "no key" } },
     }
 }
 

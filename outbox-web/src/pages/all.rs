@@ -56,7 +56,7 @@ pub(crate) async fn pause(
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
 ) -> Result<Redirect, Failure> {
-    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?);
+    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
     let notice = match app
         .tables
         .pause_all(&outbox, fields.given("reason"))
@@ -78,7 +78,7 @@ pub(crate) async fn resume(
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
 ) -> Result<Redirect, Failure> {
-    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?);
+    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
     app.forget().await;
     let stats = app.stats(visit.operator()).await?;
     let notice = if has_unseen(&fields, &stats.all_paused) {

@@ -1,4 +1,4 @@
-//! The list of dead letters, and the tables that group them by reason.
+//! The list of dead letters.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use outbox::operator::{DeadLetter, DeadLettersCursor};
 
 use super::{
     Watch, form, page, restore,
-    selection::{Action, Controls},
+    selection::{self, Action, Controls},
 };
 use crate::{
     app::App,
@@ -17,8 +17,7 @@ use crate::{
     fields::Fields,
     filter::Filter,
     guard::Posted,
-    reasons::Reasons,
-    shown::{ago, beginning, count, counted, name},
+    shown::{ago, beginning, count, name, short_key},
     topics::split,
 };
 
@@ -88,7 +87,7 @@ async fn list(
             @if filter.reason.is_some() { p { "Showing the dead letters" (filter.words()) "." } }
             @if has_subscribers { p { "The list includes the copies for all subscribers of the topic." } }
             (change(visit, filter))
-            (table(visit, &letters))
+            (table(visit, &letters, filter))
             @if let Some(last) = letters.last().filter(|_| has_more) {
                 (form(visit, "dead", &html! {
                     input type="hidden" name="filter" value=(filter.packed());
@@ -136,14 +135,19 @@ fn change(visit: &Visit, filter: &Filter) -> Markup {
     }
 }
 
+/// Says what a discard does besides deleting the message.
+pub(super) const UNBLOCKS: &str =
+    "If a discarded message blocks its key, the later messages of that key are then delivered.";
+
 /// Says that a dead letter blocks its key.
 pub(super) fn blocks_key(waiting: u64) -> Markup {
     html! { "Blocks its key: " (count(waiting)) @if waiting == 1 { " message waits" } @else { " messages wait" } " behind it." }
 }
 
-fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
+fn table(visit: &Visit, letters: &[DeadLetter], filter: &Filter) -> Markup {
     let controls = Controls::new(visit, [Action::Redrive, Action::Discard]);
     controls.around(&html! {
+        (selection::origin(&filter.packed()))
         table.messages {
             thead {
                 tr {
@@ -160,7 +164,7 @@ fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
                         th scope="row" {
                             a href=(visit.links().to(&format!("messages/{}", letter.id))) {
                                 @match &letter.key {
-                                    Some(key) => (beginning(key, 60)),
+                                    Some(key) => (short_key(Some(key))),
                                     None => code { (letter.id) },
                                 }
                             }
@@ -181,83 +185,6 @@ pub(crate) fn last_error(error: Option<&str>) -> Markup {
         @match error {
             Some(error) => span.error { (beginning(error, LONGEST)) },
             None => "no error recorded",
-        }
-    }
-}
-
-/// A table of the most frequent reasons, with their counts.
-pub(crate) fn counts(reasons: &Reasons, most: usize) -> Markup {
-    let more = reasons.reasons.len().saturating_sub(most);
-    html! {
-        table {
-            thead {
-                tr {
-                    th.number scope="col" { "Count" }
-                    th scope="col" { "Last error" }
-                }
-            }
-            tbody {
-                @for (reason, letters) in reasons.reasons.iter().take(most) {
-                    tr {
-                        td.number { (count(*letters)) }
-                        td { (last_error(reason.error.as_deref())) small { (name(&reason.topic)) } }
-                    }
-                }
-            }
-        }
-        @if more > 0 { p.note { "And " (counted(more as u64, "other reason")) "." } }
-    }
-}
-
-/// Whether a table of reasons covers all topics or one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Of {
-    AllTopics,
-    OneTopic,
-}
-
-/// A table of the most frequent reasons, each with its action buttons.
-pub(crate) fn reasons_table(visit: &Visit, reasons: &Reasons, most: usize, of: Of) -> Markup {
-    let may_redrive = visit.rights().redrive;
-    html! {
-        table {
-            thead {
-                tr {
-                    th.number scope="col" { "Count" }
-                    th scope="col" { "Last error" }
-                    th scope="col" { span.unseen { "Actions" } }
-                }
-            }
-            tbody {
-                @for (reason, letters) in reasons.reasons.iter().take(most) {
-                    @let filter = Filter {
-                        topic: Some(reason.topic.clone()),
-                        reason: reason.error.clone(),
-                        ..Filter::default()
-                    };
-                    tr {
-                        td.number { (count(*letters)) }
-                        td {
-                            (last_error(reason.error.as_deref()))
-                            @if of == Of::AllTopics { small { (name(&reason.topic)) } }
-                        }
-                        td.actions {
-                            (form(visit, "dead", &html! {
-                                input type="hidden" name="filter" value=(filter.packed());
-                                button.plain { "Show" }
-                                // Without an error text, the filter would match every dead letter of the topic.
-                                @if may_redrive && reason.error.as_deref().is_some_and(|error| !error.is_empty()) {
-                                    " "
-                                    button.plain name="what" value="redrive" formaction=(visit.links().to("bulk")) { "Redrive…" }
-                                }
-                            }))
-                        }
-                    }
-                }
-            }
-        }
-        @if reasons.letters >= crate::shown::COUNTED {
-            p.note { "These counts cover only the newest " (counted(reasons.letters, "dead letter").replace('+', "")) "." }
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     failure::Failure,
     fields::Fields,
     guard::Posted,
-    shown::{counted, foreign, moment, thousands},
+    shown::{counted, exact, foreign, moment, thousands},
 };
 
 /// Finds messages by id, dedup key, key or correlation id, and tries the cheapest lookup first. This is a POST, because proxies log
@@ -28,31 +28,35 @@ pub(crate) async fn find(
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
 ) -> Result<Response, Failure> {
-    let Some(what) = fields.given("what") else {
+    let Some(what) = fields.exact("what") else {
         let topic = fields.given("topic");
         let topic =
             topic.ok_or_else(|| Failure::bad("Enter a message id, a key or a correlation id."))?;
         let found = app.tables.some_messages(&app.outbox, topic).await?;
-        return Ok(list(&visit, topic, None, &found).into_response());
+        return Ok(list(&visit, topic, None, &found, None).into_response());
     };
     if fields.given("scan").is_some() {
         return scan(&app, &visit, what, &fields).await;
     }
-    if let Ok(id) = what.parse::<Uuid>()
+    if let Ok(id) = what.trim().parse::<Uuid>()
         && app.tables.story(&app.outbox, id.into()).await?.is_some()
     {
         return Ok(to(id));
     }
     if let Some(topic) = fields.given("topic") {
         let named = MessageRef::dedup_key_of(topic, what);
-        if let Some(story) = app.tables.story(&app.outbox, named).await? {
-            return Ok(to(story.id));
-        }
+        let named = app.tables.story(&app.outbox, named).await?;
         let found = app.tables.find_by_key(&app.outbox, topic, what).await?;
-        match &found.messages[..] {
-            [] => {}
-            [only] if found.complete => return Ok(to(only.id)),
-            _ => return Ok(list(&visit, topic, Some(what), &found).into_response()),
+        match (&named, &found.messages[..]) {
+            (Some(named), all)
+                if found.complete
+                    && all.iter().all(|story| story.message_id == named.message_id) =>
+            {
+                return Ok(to(named.id));
+            }
+            (None, []) => {}
+            (None, [only]) if found.complete => return Ok(to(only.id)),
+            _ => return Ok(list(&visit, topic, Some(what), &found, named).into_response()),
         }
     }
     scan(&app, &visit, what, &fields).await
@@ -73,6 +77,7 @@ async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<R
     let has_no_match = after.is_none() && found.next.is_none() && found.messages.is_empty();
     // The text may be the id of a deleted message, whose page still shows the journal.
     let missing_id = what
+        .trim()
         .parse::<Uuid>()
         .ok()
         .filter(|_| fields.given("scan").is_none());
@@ -87,7 +92,7 @@ async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<R
         "message"
     };
     let main = html! {
-        h1 { "Messages with key or correlation id " (foreign(what)) }
+        h1 { "Messages with key or correlation id " (exact(what)) }
         p.lead {
             (counted(found.messages.len() as u64, noun)) " found in " (foreign(topic.unwrap_or("all topics"))) ". "
             @if found.next.is_none() {
@@ -103,6 +108,13 @@ async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<R
                 input type="hidden" name="after" value=(next);
                 input type="hidden" name="scanned" value=(scanned);
                 button { "Continue the search" }
+            }))
+        }
+        @if found.messages.is_empty() && !["", what].contains(&what.trim()) {
+            (form(visit, "find", &html! {
+                input type="hidden" name="what" value=(what.trim());
+                input type="hidden" name="topic" value=[topic];
+                button { "Search without the outer spaces" }
             }))
         }
         @if let Some(id) = missing_id {
@@ -155,10 +167,17 @@ fn to(id: Uuid) -> Response {
     Redirect::to(&format!("messages/{id}")).into_response()
 }
 
-fn list(visit: &Visit, topic: &str, key: Option<&str>, found: &Found) -> Markup {
+/// `named` is the message whose dedup key is the same text as `key`.
+fn list(
+    visit: &Visit,
+    topic: &str,
+    key: Option<&str>,
+    found: &Found,
+    named: Option<Story>,
+) -> Markup {
     let main = html! {
         @if let Some(key) = key {
-            h1 { "Messages with key " (foreign(key)) }
+            h1 { "Messages with key " (exact(key)) }
         } @else {
             h1 { "Recent messages in " (foreign(topic)) }
         }
@@ -176,6 +195,11 @@ fn list(visit: &Visit, topic: &str, key: Option<&str>, found: &Found) -> Markup 
             (scan_form(visit, key, Some(topic), &html! {
                 button.plain { @if found.complete { "Also search by correlation id" } @else { "Search the whole topic in steps" } }
             }))
+        }
+        @if let Some(named) = named {
+            h2 { "With this dedup key" }
+            (selection::table(visit, &[named]))
+            @if !found.messages.is_empty() { h2 { "With this key" } }
         }
         @if !found.messages.is_empty() { (selection::table(visit, &found.messages)) }
     };

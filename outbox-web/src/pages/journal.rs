@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
 use outbox::{Error, operator::JournalEntry};
+use outbox_text::abridged;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -14,7 +15,7 @@ use crate::{
     around::Visit,
     failure::Failure,
     fields::Fields,
-    shown::{ago, beginning, foreign, moment, name},
+    shown::{ago, beginning, exact, foreign, moment, name, short_key},
 };
 
 /// The number of entries on the journal's own page, and on other pages.
@@ -164,6 +165,7 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
         "cancel" => "cancelled",
         "reschedule" => "rescheduled",
         "run-now" => "ended the delay or backoff of",
+        "retry" => "retried",
         "dead-letter" => "dead-lettered",
         "erase" => "erased the data of",
         "look" => "viewed the payload of",
@@ -186,13 +188,13 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
             None if is_of_topic => {}
             None => { " " (outbox_text::counted(entry.count, "message")) }
         }
-        @if is_of_topic && entry.topic.is_none() { " all topics" }
+        @if entry.topic.is_none() && entry.message.is_none() { @if is_of_topic { " all topics" } @else { " in any topic" } }
         @if let Some(topic) = entry.topic.as_deref().filter(|_| !is_here) {
             @if !is_of_topic { " in" }
             " " (name(topic))
         }
         @if let Some(key) = entry.key.as_deref().filter(|_| !is_here || entry.action == "pass-over") {
-            " with key " (beginning(key, 60))
+            " with key " (short_key(Some(key)))
         }
         @if let Some(reason) = &entry.reason { ": " (foreign(reason)) }
         (criteria(visit, entry))
@@ -212,7 +214,7 @@ fn criteria(visit: &Visit, entry: &JournalEntry) -> Markup {
                 @match value {
                     // The text may include the details of an error.
                     _ if (criterion.contains("error") || criterion.contains("reason")) && !visit.rights().see_payloads => "hidden",
-                    Value::String(text) => (beginning(text, 240)),
+                    Value::String(text) => (exact(&abridged(text, 240))),
                     other => (beginning(&other.to_string(), 240)),
                 }
             }

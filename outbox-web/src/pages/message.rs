@@ -1,6 +1,6 @@
 //! The page of one message: its history and the available actions.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, sync::Arc, time::SystemTime};
 
 use axum::{
     Extension,
@@ -14,20 +14,16 @@ use outbox::{
 };
 use uuid::Uuid;
 
-use super::{
-    Watch, all,
-    correct::{self, Draft, Names},
-    dead, form, journal, page, pause, selection,
-};
+use super::{Watch, all, correct, dead, form, journal, page, pause, selection};
 use crate::{
     app::App,
     around::Visit,
     failure::Failure,
     fields::Fields,
     guard::Posted,
-    layout::{Layout, indented},
+    layout::indented,
     repeated,
-    shown::{ago, ahead, counted, foreign, moment, name},
+    shown::{ago, ahead, counted, exact, foreign, moment, name},
 };
 
 pub(crate) async fn show(
@@ -35,7 +31,9 @@ pub(crate) async fn show(
     Extension(visit): Extension<Visit>,
     Path(id): Path<String>,
 ) -> Result<Markup, Failure> {
-    told(&app, &visit, read(&id)?, None).await
+    let id = read(&id)?;
+    let story = app.tables.story(&app.outbox, id.into()).await?;
+    told(&app, &visit, id, story, None).await
 }
 
 /// Shows the message with its payload. This is a POST, because the access is recorded in the journal.
@@ -43,12 +41,18 @@ pub(crate) async fn look(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     Path(id): Path<String>,
-    Posted(_): Posted,
+    Posted(fields): Posted,
 ) -> Result<Markup, Failure> {
     let person = visit.allowed(|rights| rights.see_payloads)?;
     let id = read(&id)?;
-    let contents = app.tables.contents(&app.operated_by(person), id).await?;
-    told(&app, &visit, id, contents).await
+    // The story is read first, so that an editor never has an old payload together with a newer count of redrives.
+    let story = app.tables.story(&app.outbox, id.into()).await?;
+    let shown = story.as_ref().map_or(id, |story| story.id);
+    let contents = app
+        .tables
+        .contents(&app.operated_by(person, &fields), shown)
+        .await?;
+    told(&app, &visit, id, story, contents).await
 }
 
 /// Parses the message id from a URL.
@@ -61,9 +65,9 @@ async fn told(
     app: &App,
     visit: &Visit,
     id: Uuid,
+    story: Option<Story>,
     contents: Option<Contents>,
 ) -> Result<Markup, Failure> {
-    let story = app.tables.story(&app.outbox, id.into()).await?;
     let journal_of = |id| app.tables.journal(&app.outbox).message(id).limit(20);
     let mut journal = journal_of(id).list().await;
     // A published id leads to one of the message's copies, which has entries of its own.
@@ -93,7 +97,7 @@ async fn told(
         @match &story {
             Some(story) => {
                 h1 { (name(&story.topic)) }
-                p.lead { (standing(visit, &story.standing)) }
+                p.lead { (standing(visit, story)) }
                 @if let Some(waiting) = story.waiting_behind {
                     p { (dead::blocks_key(waiting)) }
                 } @else if story.is_ordered && story.allows(MessageAction::Redrive) {
@@ -129,9 +133,13 @@ async fn told(
 }
 
 /// Describes a message's status and what happens next.
-pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
+pub(crate) fn standing(visit: &Visit, story: &Story) -> Markup {
+    let hides_due_time = matches!(
+        story.standing,
+        Standing::Paused { .. } | Standing::Unavailable { .. } | Standing::Unrouted
+    );
     html! {
-        @match standing {
+        @match &story.standing {
             Standing::Due { since } => { "Due for " (ago(*since)) ", waiting for its turn." }
             Standing::Scheduled { until } => { "Published with a delay, due in " (ahead(*until)) "." }
             Standing::Failing { until } => { "Failing: the next attempt is in " (ahead(*until)) "." }
@@ -172,6 +180,7 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
             Standing::Discarded { at, reason } => { "Discarded " (ago(*at)) " ago: " (foreign(reason)) }
             other => (foreign(&other.to_string())),
         }
+        @if hides_due_time && story.due_at > SystemTime::now() { " Due in " (ahead(story.due_at)) "." }
     }
 }
 
@@ -180,8 +189,8 @@ fn facts(story: &Story) -> Markup {
         dl {
             dt { "Id" } dd { code { (story.id) } }
             @if story.message_id != story.id { dt { "Copy of" } dd { code { (story.message_id) } } }
-            @if let Some(key) = &story.key { dt { "Key" } dd { (foreign(key)) } }
-            @if let Some(key) = &story.dedup_key { dt { "Dedup key" } dd { (foreign(key)) } }
+            @if let Some(key) = &story.key { dt { "Key" } dd { (exact(key)) } }
+            @if let Some(key) = &story.dedup_key { dt { "Dedup key" } dd { (exact(key)) } }
             @if let Some(source) = &story.source { dt { "Received from" } dd { (foreign(source)) } }
             @if let Some(id) = &story.source_id { dt { "Published as" } dd { (foreign(id)) } }
             dt { "Version" } dd { (story.version) }
@@ -212,7 +221,7 @@ fn copies(visit: &Visit, story: &Story) -> Markup {
                                     a href=(visit.links().to(&format!("messages/{}", copy.id))) { (name(&copy.topic)) }
                                 }
                             }
-                            td { (standing(visit, &copy.standing)) }
+                            td { (standing(visit, copy)) }
                         }
                     }
                 }
@@ -284,10 +293,7 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
         @if let Some(key) = &contents.sealed_with {
             p { "The payload is sealed (encrypted) with key " strong { (foreign(key)) } "." }
         } @else if story.allows(MessageAction::Redrive) && rights.redrive && rights.change_payloads {
-            @let before = Names::of(&contents.payload).unwrap_or_default().packed();
-            @let layout = Layout::of(&contents.payload);
-            @let payload = layout.for_editor(&contents.payload);
-            (correct::edit(visit, &Draft { id: story.id, payload: &payload, before: &before, layout }, ""))
+            (correct::editor(visit, story, &contents.payload))
         } @else {
             pre { (foreign(&indented(&contents.payload))) }
         }
@@ -307,6 +313,7 @@ fn discarding(visit: &Visit, story: &Story) -> Markup {
     html! {
         @if story.allows(MessageAction::Discard) && visit.rights().discard {
             h2 { "Discard this message" }
+            @if story.waiting_behind.is_some() { p { (dead::UNBLOCKS) } }
             (form(visit, &to(story, "discard"), &html! {
                 label { "Reason for discarding" input name="reason" required autocomplete="off"; }
                 button.danger { "Discard" }
@@ -315,7 +322,7 @@ fn discarding(visit: &Visit, story: &Story) -> Markup {
     }
 }
 
-fn back(id: Uuid) -> Response {
+pub(super) fn back(id: Uuid) -> Response {
     Redirect::to(&format!("../{id}")).into_response()
 }
 
@@ -350,7 +357,7 @@ impl Submission<'_> {
 }
 
 /// Redirects to the message's page, or fails if the message had stopped being a dead letter before the change.
-pub(super) fn done(id: Uuid, is_done: bool) -> Result<Response, Failure> {
+fn done(id: Uuid, is_done: bool) -> Result<Response, Failure> {
     match is_done {
         true => Ok(back(id)),
         false => Err(Failure::bad(
@@ -367,7 +374,7 @@ pub(crate) async fn redrive(
 ) -> Result<Response, Failure> {
     let person = visit.allowed(|rights| rights.redrive)?;
     let id = read(&id)?;
-    let letters = app.tables.dead_letters(&app.operated_by(person));
+    let letters = app.tables.dead_letters(&app.operated_by(person, &fields));
     let form = Submission {
         app: &app,
         visit: &visit,
@@ -389,7 +396,7 @@ pub(crate) async fn discard(
     let reason = fields.given("reason");
     let reason =
         reason.ok_or_else(|| Failure::bad("Enter a reason for discarding the message."))?;
-    let letters = app.tables.dead_letters(&app.operated_by(person));
+    let letters = app.tables.dead_letters(&app.operated_by(person, &fields));
     let form = Submission {
         app: &app,
         visit: &visit,

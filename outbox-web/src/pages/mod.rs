@@ -10,6 +10,7 @@ pub(crate) mod journal;
 pub(crate) mod message;
 pub(crate) mod overview;
 pub(crate) mod pause;
+pub(crate) mod reasons;
 pub(crate) mod restore;
 pub(crate) mod selection;
 pub(crate) mod topic;

@@ -1,19 +1,18 @@
-//! The overview page: one row for each topic, with the most severe problems first, and dead letters grouped by reason.
+//! The overview page: the problems, most severe first, one row for each topic, and dead letters grouped by reason.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
-use outbox::operator::{Stats, TopicStatus, Traffic};
+use outbox::operator::{Problem, Stats, TopicStatus, Traffic};
 
-use super::{Watch, all, dead, flow, journal, page, pause::Notice, traffic, troubles};
+use super::{Watch, all, flow, journal, page, pause::Notice, reasons, traffic, troubles};
 use crate::{
     app::App,
     around::Visit,
     chart::{Figure, Series},
     failure::Failure,
     fields::Fields,
-    reasons::Reasons,
     shown::{age, ago, counted, foreign, name, number, rate},
     topics::{queue_with, topic_count},
 };
@@ -23,9 +22,6 @@ const PAGE: usize = 100;
 
 /// The period of the sparklines.
 const PERIOD: Duration = Duration::from_secs(60 * 60);
-
-/// Maximum number of dead-letter reasons to show.
-const FEW: usize = 20;
 
 pub(crate) async fn show(
     State(app): State<Arc<App>>,
@@ -52,9 +48,16 @@ pub(crate) async fn show(
         false => None,
     };
     let journal = journal::latest(&app, None).await;
+    let mut incidents = stats.incidents();
+    incidents.retain(|incident| {
+        incident
+            .topics
+            .iter()
+            .any(|topic| names.contains(&topic.name))
+    });
     let main = html! {
         h1 { "Topics" }
-        (Notice::show(&query))
+        (Notice::show(&query, stats.all_paused.is_some()))
         (all::notice(&stats))
         (gaps(&stats))
         (summary(&topics))
@@ -66,7 +69,8 @@ pub(crate) async fn show(
             @if shown.is_empty() { p { "No topic matches." } }
         }
         @if !shown.is_empty() {
-            (table(&visit, shown, history.as_ref().ok(), reasons.as_deref()))
+            (troubles::incidents(&visit, &incidents, reasons.as_deref()))
+            (table(&visit, shown, history.as_ref().ok(), troubles::backlog))
             @match &history {
                 Ok(_) => small { "The pictures show the last hour. In a grey period, no relay reported." },
                 Err(error) => (traffic::unreadable(error)),
@@ -74,8 +78,7 @@ pub(crate) async fn show(
         }
         @if pages > 1 { (paging(part, current, pages)) }
         @if let Some(reasons) = reasons.filter(|reasons| reasons.letters > 0) {
-            h2 { "Dead letters by reason" }
-            (why(&visit, &reasons))
+            (reasons::section(&visit, &reasons, None))
         }
         h2 { "Relays" }
         (flow::relays(&stats))
@@ -100,7 +103,9 @@ fn gaps(stats: &Stats) -> Markup {
 }
 
 fn summary(topics: &[TopicStatus<'_>]) -> Markup {
-    let troubled = topics.iter().filter(|topic| !topic.problems().is_empty());
+    let troubled = topics
+        .iter()
+        .filter(|topic| !matches!(topic.problems()[..], [] | [Problem::WasUnavailable]));
     let troubled = troubled.count();
     let waiting = topics
         .iter()
@@ -118,11 +123,12 @@ fn summary(topics: &[TopicStatus<'_>]) -> Markup {
     }
 }
 
+/// The counts of each topic, with its `notes` below them.
 pub(super) fn table(
     visit: &Visit,
     topics: &[&TopicStatus<'_>],
     history: Option<&BTreeMap<String, Traffic>>,
-    reasons: Option<&Reasons>,
+    notes: impl Fn(&TopicStatus<'_>, Option<&Traffic>) -> Option<Markup>,
 ) -> Markup {
     html! {
         table.topics {
@@ -136,8 +142,8 @@ pub(super) fn table(
                 @let traffic = history.and_then(|history| history.get(topic.name));
                 tbody {
                     (row(visit, topic, traffic))
-                    @if let Some(troubles) = troubles::list(visit, topic, traffic, reasons) {
-                        tr { td colspan="6" { (troubles) } }
+                    @if let Some(notes) = notes(topic, traffic) {
+                        tr { td colspan="6" { (notes) } }
                     }
                 }
             }
@@ -184,13 +190,5 @@ fn paging(part: &str, current: usize, pages: usize) -> Markup {
             @if current > 1 { a href={ "?name=" (part) "&page=" (current - 1) } { "Previous topics" } }
             @if current < pages { a href={ "?name=" (part) "&page=" (current + 1) } { "More topics" } }
         }
-    }
-}
-
-fn why(visit: &Visit, reasons: &Reasons) -> Markup {
-    let more = reasons.reasons.len().saturating_sub(FEW);
-    html! {
-        (dead::reasons_table(visit, reasons, FEW, dead::Of::AllTopics))
-        @if more > 0 { p { a href=(visit.links().to("dead")) { (counted(more as u64, "more reason")) } } }
     }
 }

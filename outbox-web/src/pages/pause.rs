@@ -26,11 +26,15 @@ pub(super) enum Notice {
 }
 
 impl Notice {
-    /// Shows the notice that the query names, if there is one.
-    pub(super) fn show(query: &Fields) -> Markup {
-        let all = [Self::AlreadyPaused, Self::NotPaused, Self::PausedAgain];
+    /// Shows the notice that the query names, unless the pause has changed since. A live page keeps its query.
+    pub(super) fn show(query: &Fields, is_paused: bool) -> Markup {
+        let current: &[Self] = if is_paused {
+            &[Self::AlreadyPaused, Self::PausedAgain]
+        } else {
+            &[Self::NotPaused]
+        };
         html! {
-            @if let Some(notice) = all.into_iter().find(|notice| notice.name() == query.text("notice")) {
+            @if let Some(notice) = current.iter().find(|notice| notice.name() == query.text("notice")) {
                 p.notice { (notice.text()) }
             }
         }
@@ -56,10 +60,7 @@ impl Notice {
             Self::NotPaused | Self::PausedAgain => "resume",
         };
         let entries = repeated::entries(app, visit, fields, action).await;
-        let is_repeated = entries
-            .iter()
-            .any(|entry| entry.topic.as_deref() == fields.given("topic"));
-        (!is_repeated).then_some(self)
+        entries.is_empty().then_some(self)
     }
 
     fn text(self) -> &'static str {
@@ -103,7 +104,7 @@ pub(super) fn named<'s>(stats: &'s Stats, name: &str) -> Option<&'s Paused> {
 }
 
 /// The pauses that a resume of this topic or subscriber lifts.
-fn lifted_by<'s>(stats: &'s Stats, name: &str) -> impl Iterator<Item = &'s Paused> {
+pub(super) fn lifted_by<'s>(stats: &'s Stats, name: &str) -> impl Iterator<Item = &'s Paused> {
     let topic = split(name).0;
     stats.paused.iter().filter(move |pause| {
         [name, topic].contains(&&*pause.topic) || split(&pause.topic).0 == name
@@ -119,9 +120,10 @@ pub(super) fn section(visit: &Visit, stats: &Stats, topic: &TopicStatus<'_>) -> 
             h2 { "Deliveries" }
             @if is_paused {
                 (resume_forms(visit, stats, name))
-            } @else if topic.unavailable.is_some_and(|lacks| lacks.until.is_some()) {
-                (resume_form(visit, stats, name, "Resume deliveries"))
             } @else {
+                @if topic.unavailable.is_some_and(|lacks| lacks.until.is_some()) {
+                    (resume_form(visit, stats, name, "Resume deliveries"))
+                }
                 // The page of a topic is also that of its unnamed handler.
                 @let unnamed = format!("{name}@");
                 @if named(stats, &unnamed).is_some() { (resume_form(visit, stats, &unnamed, "Resume the unnamed handler")) }
@@ -169,7 +171,7 @@ pub(crate) async fn pause(
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
 ) -> Result<Redirect, Failure> {
-    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?);
+    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
     let topic = fields.text("topic");
     let notice = match app
         .tables
@@ -192,7 +194,7 @@ pub(crate) async fn resume(
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
 ) -> Result<Redirect, Failure> {
-    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?);
+    let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
     let topic = fields.text("topic");
     app.forget().await;
     let stats = app.stats(visit.operator()).await?;

@@ -9,7 +9,7 @@ use outbox::operator::{BlockedKey, BlockedKeysPage, BlockerState, RouteStats, To
 use super::{
     Watch, all, dead, flow, form, journal, overview, page,
     pause::{self, Notice},
-    selection,
+    reasons, selection,
     traffic::{self, View},
     troubles,
 };
@@ -18,11 +18,9 @@ use crate::{
     around::Visit,
     failure::Failure,
     fields::Fields,
-    shown::{age, ago, beginning, count, foreign, number, thousands},
+    shown::{age, ago, count, foreign, number, short_key, thousands},
     topics::{queue_with, split},
 };
-
-const FEW: usize = 20;
 
 /// The number of blocked keys on a page.
 const KEYS: u32 = 100;
@@ -35,15 +33,11 @@ pub(crate) async fn show(
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let name = fields.text("name");
     let stats = app.stats_of(visit.operator(), name).await?;
-    let mut topics = if name.ends_with('@') {
+    let topics = if name.ends_with('@') {
         stats.topics()
     } else {
         stats.handlers()
     };
-    // The statistics report a topic's pause only for those subscribers that have messages.
-    for topic in &mut topics {
-        topic.paused = topic.paused.or(pause::named(&stats, split(topic.name).0));
-    }
     let topic = topics.iter().find(|topic| topic.name == name);
     let subscribers = topics
         .iter()
@@ -67,8 +61,9 @@ pub(crate) async fn show(
     // The journal keeps the page of an idle topic available after its pause has ended.
     let is_known = had_traffic
         || !subscribers.is_empty()
-        || entries.as_ref().is_ok_and(|entries| !entries.is_empty());
-    let idle = TopicStatus::new(name);
+        || entries.iter().flatten().any(|entry| entry.topic.is_some());
+    let mut idle = TopicStatus::new(name);
+    idle.paused = pause::named(&stats, split(name).0);
     let topic = topic.or(is_known.then_some(&idle)).ok_or_else(|| {
         Failure::not_found(format!(
             "Topic {name:?} was not found: it has no stored messages, and no live relay serves it."
@@ -92,12 +87,12 @@ pub(crate) async fn show(
         @if let (of, Some(_)) = split(name) {
             p.lead { "A subscriber of " a href=(visit.links().with("topic", "name", of)) { (foreign(of)) } }
         }
-        (Notice::show(&fields))
+        (Notice::show(&fields, pause::lifted_by(&stats, name).next().is_some()))
         (all::notice(&stats))
         (troubles::list(&visit, topic, traffic, reasons.as_ref()).unwrap_or_default())
         @if !subscribers.is_empty() {
             h2 { "Subscribers" }
-            (overview::table(&visit, &subscribers, None, None))
+            (overview::table(&visit, &subscribers, None, |topic, _| troubles::list(&visit, topic, None, None)))
         }
         @if blocked.total > 0 {
             h2 #blocked { "Blocked keys" }
@@ -135,10 +130,7 @@ pub(crate) async fn show(
             input type="hidden" name="topic" value=(name);
             button.plain { "Show recent messages" }
         }))
-        @if let Some(reasons) = reasons {
-            h2 { "Dead letters by reason" }
-            (dead::reasons_table(&visit, &reasons, FEW, dead::Of::OneTopic))
-        }
+        @if let Some(reasons) = reasons { (reasons::section(&visit, &reasons, Some(name))) }
         h2 { "Flow" }
         (flow::section(&visit, &stats, name))
         (pause::section(&visit, &stats, topic))
@@ -209,7 +201,7 @@ fn keys(visit: &Visit, keys: &[BlockedKey]) -> Markup {
             tbody {
                 @for key in keys {
                     tr {
-                        th scope="row" { (beginning(key.key.as_deref().unwrap_or("no key"), 80)) }
+                        th scope="row" { (short_key(key.key.as_deref())) }
                         td {
                             a href=(visit.links().to(&format!("messages/{}", key.blocker.id))) {
                                 (describe_blocker(key.blocker.state))

@@ -1,17 +1,22 @@
-//! Describes a topic's problems, each cause before its consequences.
+//! Describes the problems of one topic, or of all.
+
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use outbox::operator::{Problem, TopicStatus, Traffic};
+use outbox::operator::{Incident, Problem, TopicStatus, Traffic};
 
-use super::{dead, flow::role_name, traffic::outlook};
+use super::{bulk, dead, flow::role_name, traffic::outlook};
 use crate::{
     around::Visit,
     reasons::Reasons,
-    shown::{age, ago, ahead, counted, duration, foreign},
-    topics::topic_count,
+    shown::{age, ago, ahead, counted, duration, foreign, name},
+    topics::{queue_with, split, topic_count},
 };
 
-/// Lists the problems, one on each line: a short tag followed by a description. `None` if there is nothing to say.
+/// The number of topics that an incident names. The table of counts has the others.
+const FEW: usize = 20;
+
+/// Lists a topic's problems, one on each line: a short tag followed by a description. `None` if there is nothing to say.
 pub(super) fn list(
     visit: &Visit,
     topic: &TopicStatus<'_>,
@@ -19,15 +24,81 @@ pub(super) fn list(
     reasons: Option<&Reasons>,
 ) -> Option<Markup> {
     let troubles = topic.problems();
-    let outlook = traffic.and_then(|traffic| outlook(topic, traffic));
-    (!troubles.is_empty() || outlook.is_some()).then(|| {
+    let backlog = backlog(topic, traffic);
+    (!troubles.is_empty() || backlog.is_some()).then(|| {
         html! {
             ul.troubles {
-                @for trouble in troubles { li { (describe(visit, topic, trouble, reasons)) } }
-                @if let Some(outlook) = outlook { li { span.tag { "backlog" } " " (outlook) } }
+                @for trouble in troubles { li { (describe(visit, topic, trouble, reasons)) (remedy(visit, topic, trouble)) } }
+                @if let Some(backlog) = backlog { li { (backlog) } }
             }
         }
     })
+}
+
+/// Describes a topic's backlog, if it has one.
+pub(super) fn backlog(topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Option<Markup> {
+    let outlook = outlook(topic, traffic?)?;
+    Some(html! { span.tag { "backlog" } " " (outlook) })
+}
+
+/// Lists the problems of all topics. Topics that have a problem in common share a row.
+pub(super) fn incidents(
+    visit: &Visit,
+    incidents: &[Incident<'_>],
+    reasons: Option<&Reasons>,
+) -> Markup {
+    html! {
+        @if !incidents.is_empty() {
+            table.incidents aria-label="Problems" {
+                @for incident in incidents {
+                    tr {
+                        @if let [topic] = &incident.topics[..] {
+                            th scope="row" { a href=(visit.links().with("topic", "name", topic.name)) { (name(topic.name)) } }
+                            td { (describe(visit, topic, incident.problem, reasons)) (remedy(visit, topic, incident.problem)) }
+                        } @else {
+                            th scope="row" {
+                                (incident.topics.len()) " topics"
+                                @if let Some(reader) = incident.reader { " of " (foreign(reader)) }
+                            }
+                            td { (describe(visit, &incident.total(), incident.problem, None)) (members(visit, incident)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Links to the topics of an incident.
+fn members(visit: &Visit, incident: &Incident<'_>) -> Markup {
+    let section = if incident.problem == Problem::Blocked {
+        "#blocked"
+    } else {
+        ""
+    };
+    html! {
+        ul.members {
+            @for topic in incident.topics.iter().take(FEW) {
+                @let label = if incident.reader.is_some() { split(topic.name).0 } else { topic.name };
+                li {
+                    a href={ (visit.links().with("topic", "name", topic.name)) (section) } { (name(label)) }
+                    @if incident.problem == Problem::Failing { (remedy(visit, topic, incident.problem)) }
+                }
+            }
+            @if incident.topics.len() > FEW { li { "and " (incident.topics.len() - FEW) " more" } }
+        }
+    }
+}
+
+/// The link or button with which an operator begins to solve a topic's problem.
+fn remedy(visit: &Visit, topic: &TopicStatus<'_>, trouble: Problem) -> Markup {
+    html! {
+        @match trouble {
+            Problem::Failing => { " " (bulk::retry_button(visit, queue_with(topic, |route| route.failing))) }
+            Problem::Blocked => { " " a href={ (visit.links().with("topic", "name", topic.name)) "#blocked" } { "View keys" } }
+            _ => {}
+        }
+    }
 }
 
 fn describe(
@@ -42,7 +113,7 @@ fn describe(
                 span.tag.bad { "no relay" }
                 @if topic.versions.len() > topic.unrouted.len() {
                     " No live relay serves version "
-                    (topic.unrouted.iter().map(u32::to_string).collect::<Vec<_>>().join(", "))
+                    (BTreeSet::from_iter(&topic.unrouted).into_iter().map(u32::to_string).collect::<Vec<_>>().join(", "))
                     ". Start one that does."
                 } @else {
                     " No live relay serves this topic. Start its relay, or add the topic to a relay's configuration."
@@ -88,8 +159,7 @@ fn describe(
             Problem::Blocked => {
                 span.tag.bad { "blocked" }
                 " " (counted(topic.blocked_keys, "key")) " waiting behind a failed "
-                @if topic.versions.iter().any(|route| route.postponed > 0) { "or postponed " } "message. "
-                a href={ (visit.links().with("topic", "name", topic.name)) "#blocked" } { "View keys" }
+                @if topic.versions.iter().any(|route| route.postponed > 0) { "or postponed " } "message."
             }
             Problem::Dead => {
                 span.tag.bad { "dead" }
@@ -111,6 +181,13 @@ fn describe(
                         Some(reason) => (foreign(reason)),
                         None => "no reason given",
                     }
+                }
+            }
+            Problem::WasUnavailable => {
+                span.tag { "idle" }
+                @if let Some(lacks) = topic.unavailable {
+                    " " (consumer(topic)) " was unavailable at its last call, and nothing waits now: " (dead::last_error(Some(&lacks.why)))
+                    @if let Some(until) = lacks.until { small { "Delivery resumes in " (ahead(until)) "." } }
                 }
             }
             other => { span.tag.warn { (format!("{other:?}")) } }

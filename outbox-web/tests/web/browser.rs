@@ -167,6 +167,16 @@ impl Browser {
         )
     }
 
+    /// Presses the Enter key on the checkbox with this label.
+    #[track_caller]
+    pub(crate) fn enter_on(&self, label: &str) -> impl Future<Output = ()> {
+        self.act(
+            format!("//input[@aria-label='{label}']"),
+            "value",
+            json!({"text": "\u{e007}"}),
+        )
+    }
+
     /// Types into the field with this label.
     #[track_caller]
     pub(crate) fn fill(&self, label: &str, text: &str) -> impl Future<Output = ()> {

@@ -15,9 +15,6 @@ on_every_database![
     skip_changes_only_the_dead_letter_that_was_shown
 ];
 
-/// Keeps the page from refreshing.
-const FREEZE: &str = "delete document.querySelector('main').dataset.live";
-
 async fn skip_changes_only_the_dead_letter_that_was_shown(db: Db) {
     change(&db, &["ann-7"], 1..=3).await;
     let judge = Judge::new(millis(0), |_, number, _| match number {
@@ -102,7 +99,7 @@ async fn resume_does_not_end_a_pause_that_the_operator_has_not_seen() {
     };
     pause("a release").await;
     desk.open("/topic?name=orders.placed").await;
-    browser.eval(FREEZE).await;
+    desk.freeze().await;
     pause("a data leak").await;
     browser.press("Resume deliveries").await;
     let shown = browser.sees("were paused again").await;

@@ -73,6 +73,47 @@ impl Desk {
         id
     }
 
+    /// Dead-letters all messages.
+    pub(crate) async fn kill_all(&self) {
+        let now = self.db.now();
+        self.db
+            .execute(&format!(
+                "UPDATE outbox SET state = 'dead', settled_at = {now}"
+            ))
+            .await;
+    }
+
+    /// Inserts messages of a topic or subscriber that have failed for two hours, and wait for another hour.
+    pub(crate) async fn failing(&self, topic: &str, subscriber: &str, count: usize) {
+        self.db
+            .execute(&format!(
+                r#"INSERT INTO outbox (topic, subscriber, payload, attempts, available_at, errors)
+                SELECT '{topic}', '{subscriber}', '1', 14, {}, '[{{"attempt":14,"at":0,"text":"HTTP 500"}}]' FROM {}"#,
+                self.db.ahead(secs(3_600)),
+                self.db.numbers(count)
+            ))
+            .await;
+    }
+
+    /// Submits a button's form without leaving the page, like the first click of a double click in a browser without scripts.
+    pub(crate) async fn submit_unseen(&self, button: &str) {
+        self.browser.sees(button).await;
+        let script = format!(
+            "[...document.querySelectorAll('button')].filter((it) => it.textContent == '{button}').map((it) => \
+             fetch(it.form.action, {{ method: 'POST', body: new URLSearchParams(new FormData(it.form, it)) }}).then((it) => it.status))[0]"
+        );
+        // A refresh would replace the form by a new one.
+        self.freeze().await;
+        assert_eq!(self.browser.eval(&script).await, 200);
+    }
+
+    /// Keeps the page from refreshing.
+    pub(crate) async fn freeze(&self) {
+        self.browser
+            .eval("delete document.querySelector('main').dataset.live")
+            .await;
+    }
+
     /// The number of journal entries with this action.
     pub(crate) async fn journaled(&self, action: &str) -> i64 {
         self.db

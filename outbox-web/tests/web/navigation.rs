@@ -99,20 +99,6 @@ async fn a_double_click_submits_a_form_once() {
     desk.close().await;
 }
 
-/// Submits a button's form without leaving the page, like the first click of a double click in a browser without scripts.
-async fn submit_unseen(desk: &Desk, button: &str) {
-    desk.browser.sees(button).await;
-    let script = format!(
-        "[...document.querySelectorAll('button')].filter((it) => it.textContent == '{button}').map((it) => \
-         fetch(it.form.action, {{ method: 'POST', body: new URLSearchParams(new FormData(it.form, it)) }}).then((it) => it.status))[0]"
-    );
-    // A refresh would replace the form by a new one.
-    desk.browser
-        .eval("delete document.querySelector('main').dataset.live")
-        .await;
-    assert_eq!(desk.browser.eval(&script).await, 200);
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium; run scripts/test"]
 async fn a_form_that_arrives_twice_acts_once_and_reports_success() {
@@ -121,13 +107,13 @@ async fn a_form_that_arrives_twice_acts_once_and_reports_success() {
     let id = desk.dead("order-1", "no").await;
     let message = format!("/messages/{id}");
     desk.open(&message).await;
-    submit_unseen(&desk, "Redrive").await;
+    desk.submit_unseen("Redrive").await;
     browser.press("Redrive").await;
     browser.sees("redrove this message").await;
 
     desk.delay(id).await;
     desk.open(&message).await;
-    submit_unseen(&desk, "Run now").await;
+    desk.submit_unseen("Run now").await;
     desk.delay(id).await;
     browser.press("Run now").await;
     let shown = browser.sees("1 message made due").await;
@@ -137,7 +123,7 @@ async fn a_form_that_arrives_twice_acts_once_and_reports_success() {
     desk.open(&message).await;
     browser.press("Cancel…").await;
     browser.fill("Reason", "a test order").await;
-    submit_unseen(&desk, "Cancel 1 message").await;
+    desk.submit_unseen("Cancel 1 message").await;
     browser.press("Cancel 1 message").await;
     let shown = browser.sees("1 message cancelled").await;
     assert!(

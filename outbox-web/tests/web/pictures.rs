@@ -195,14 +195,14 @@ async fn topics_are_sorted_by_severity_and_show_their_traffic() {
         "invoices.due",
         "No live relay serves this topic",
         "orders.placed",
-        "41/s",
         "failing for 14 min: 550 no such mailbox",
         "Handler update_index takes 2.4 s for each call, with 4 calls running",
-        "Shrinking: at this pace, it will be gone in about 2",
         "payments.settled",
         "44 messages dead-lettered",
         "reports.requested",
         "paused for 45 min: the warehouse is rebuilt until noon",
+        "41/s",
+        "Shrinking: at this pace, it will be gone in about 2",
         "customers.changed",
     ];
     let places = places.map(|text| {

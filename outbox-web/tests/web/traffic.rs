@@ -126,7 +126,8 @@ async fn many_topics_are_paged_and_filtered_even_without_a_history() {
         ("/?page=x&name=t105", 10),
     ] {
         let shown = text(&db, path).await;
-        assert_eq!(shown.matches("shop.t").count(), topics, "{path}");
+        // Each topic is among the problems, and in the table of counts.
+        assert_eq!(shown.matches("shop.t").count(), 2 * topics, "{path}");
         assert!(
             shown.contains("130 of 130 topics")
                 && shown.contains("The traffic history is not available"),

@@ -34,8 +34,8 @@ impl<'v> Controls<'v> {
             @if self.actions.is_empty() { (table) } @else {
                 div.selection {
                     (form(self.visit, "selection", &html! {
-                        // Enter in a checkbox presses the form's first button, unless that button is disabled.
-                        input type="submit" disabled hidden;
+                        // Enter on a checkbox presses the form's first enabled button. Outside a dialog, this one does nothing.
+                        input type="submit" formmethod="dialog" hidden;
                         div.toolbar { (self.buttons()) output.note { "Select messages below." } }
                         (table)
                     }))
@@ -126,7 +126,7 @@ pub(crate) fn table(visit: &Visit, stories: &[Story]) -> Markup {
                         (controls.cell(story.id))
                         (Label::of(story).heading(visit))
                         td {
-                            (standing(visit, &story.standing))
+                            (standing(visit, story))
                             @if let Some(error) = story.errors.last() { small { (last_error(Some(&visit.visible(error).text))) } }
                         }
                         td.number.extra { (story.attempts) }

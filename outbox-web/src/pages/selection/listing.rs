@@ -7,7 +7,8 @@ use uuid::Uuid;
 use super::Action;
 use crate::{
     around::Visit,
-    shown::{beginning, name},
+    pages::form,
+    shown::{name, short_key},
 };
 
 /// The name of a message in a table.
@@ -45,11 +46,7 @@ impl<'s> Label<'s> {
         html! {
             th scope="row" {
                 a href=(visit.links().to(&format!("messages/{id}"))) {
-                    @match self.key.filter(|key| !key.trim().is_empty()) {
-                        Some(key) => (beginning(key, 60)),
-                        None if self.is_stored => "no key",
-                        None => code { (id) },
-                    }
+                    @if self.key.is_some() || self.is_stored { (short_key(self.key)) } @else { code { (id) } }
                 }
                 @if let Some(topic) = self.topic {
                     small { (name(topic)) " " code title=(id) { "…" (id.to_string()[30..]) } }
@@ -59,10 +56,19 @@ impl<'s> Label<'s> {
     }
 }
 
+/// The form field with the packed filter of the dead letters among which the messages were selected.
+pub(super) const ORIGIN: &str = "origin";
+
+/// The hidden field [`ORIGIN`].
+pub(crate) fn origin(filter: &str) -> Markup {
+    html! { input type="hidden" name=(ORIGIN) value=(filter); }
+}
+
 /// Lists the messages, each with a cell of the named column.
 pub(super) fn list(
     visit: &Visit,
     action: Action,
+    origin: Option<&str>,
     column: &str,
     rows: &[(Label<'_>, Markup)],
 ) -> Markup {
@@ -71,7 +77,11 @@ pub(super) fn list(
         @if topics.iter().any(|topic| topic.contains('@')) {
             p.note { "This applies only to the listed copies, and not to the copies for other subscribers." }
         }
-        p { (link_back(visit, action, &topics)) }
+        @if let Some(filter) = origin {
+            (form(visit, "dead", &html! { button.plain name="filter" value=(filter) { "Back to the dead letters" } }))
+        } @else {
+            p { (link_back(visit, action, &topics)) }
+        }
         table.messages {
             thead { tr { th scope="col" { "Key" } th scope="col" { (column) } } }
             tbody { @for (label, cell) in rows { tr { (label.heading(visit)) td { (cell) } } } }

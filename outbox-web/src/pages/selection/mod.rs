@@ -19,16 +19,17 @@ use outbox::{
 };
 use uuid::Uuid;
 
-pub(crate) use self::report::result;
+pub(crate) use self::report::{result, result_in_list};
 pub(super) use self::{
     action::Action,
     controls::{Controls, for_blocker, for_message, table},
+    listing::origin,
 };
 use self::{
-    listing::{Label, list},
+    listing::{Label, ORIGIN, list},
     report::{Outcome, Report},
 };
-use super::{Watch, form, message::standing, page};
+use super::{Watch, dead, form, message::standing, page};
 use crate::{
     app::App, around::Visit, failure::Failure, fields::Fields, guard::Posted, repeated,
     shown::counted,
@@ -58,7 +59,9 @@ pub(crate) async fn start(
         return Ok(Redirect::temporary("selection/run").into_response());
     };
     let selection = Selection::read(&app, &visit, &fields).await?;
-    Ok(selection.confirmation(&visit, warning).into_response())
+    Ok(selection
+        .confirmation(&visit, warning, fields.exact(ORIGIN))
+        .into_response())
 }
 
 /// Carries out an action, and redirects to its report.
@@ -77,20 +80,25 @@ pub(crate) async fn run(
         }
         None => {}
     }
-    Ok(match selection.carry_out(&app, &visit, &fields).await {
-        (report, None) => Redirect::to(&format!("result?{}", report.query())).into_response(),
-        (report, Some(failure)) => (
+    let filter = fields.exact(ORIGIN);
+    let (report, failure) = selection.carry_out(&app, &visit, &fields).await;
+    let url = format!("result?{}", report.query());
+    Ok(match failure {
+        Some(failure) => (
             failure.status,
-            report.page(&app, &visit, Some(&failure)).await,
+            report.page(&app, &visit, filter, Some(&failure)).await,
         )
             .into_response(),
+        // A filter must stay out of URLs, so the browser posts the form on to the report.
+        None if filter.is_some() => Redirect::temporary(&url).into_response(),
+        None => Redirect::to(&url).into_response(),
     })
 }
 
 impl Selection {
     async fn read(app: &App, visit: &Visit, fields: &Fields) -> Result<Self, Failure> {
         let action = Action::of(fields)?;
-        let outbox = app.operated_by(visit.allowed(action.permission())?);
+        let outbox = app.operated_by(visit.allowed(action.permission())?, fields);
         if !(1..=MAX_SELECTED).contains(&fields.all("id").count()) {
             return Err(Failure::bad(format!(
                 "Go back and select between 1 and {MAX_SELECTED} messages. Nothing was changed."
@@ -118,7 +126,7 @@ impl Selection {
     }
 
     /// The form has only the messages that it counts, so the action never changes more messages than the operator confirmed.
-    fn confirmation(&self, visit: &Visit, warning: &str) -> Markup {
+    fn confirmation(&self, visit: &Visit, warning: &str, filter: Option<&str>) -> Markup {
         let action = self.action;
         let eligible = Vec::from_iter(
             self.stories
@@ -140,7 +148,8 @@ impl Selection {
                 @if let Some(why) = action.obstacle(story) {
                     span.tag.warn { "left out" } " " (why)
                 } @else if let Some(story) = story {
-                    (standing(visit, &story.standing))
+                    (standing(visit, story))
+                    @if let Some(waiting) = story.waiting_behind { small { (dead::blocks_key(waiting)) } }
                 }
             };
             (story.map_or(Label::unknown(id), Label::of), cell)
@@ -149,14 +158,16 @@ impl Selection {
             h1 { (title) }
             @if !eligible.is_empty() {
                 p { (warning) }
+                @if action == Action::Discard && eligible.iter().any(|story| story.waiting_behind.is_some()) { p { (dead::UNBLOCKS) } }
                 (form(visit, "selection/run", &html! {
                     input type="hidden" name="what" value=(action.name());
+                    (origin(filter.unwrap_or_default()))
                     @for story in &eligible { input type="hidden" name="id" value=(story.id); }
                     label { "Reason" input name="reason" required autocomplete="off"; }
                     button.danger { (command) }
                 }))
             }
-            (list(visit, action, "Status", &Vec::from_iter(rows)))
+            (list(visit, action, filter, "Status", &Vec::from_iter(rows)))
         };
         page(visit, &title, Watch::Still, main)
     }

@@ -11,13 +11,14 @@ use uuid::Uuid;
 
 use super::{
     Action, MAX_SELECTED, find,
-    listing::{Label, list},
+    listing::{Label, ORIGIN, list},
 };
 use crate::{
     app::App,
     around::Visit,
     failure::Failure,
     fields::Fields,
+    guard::Posted,
     pages::{Watch, journal, message::standing, page},
     repeated,
     shown::{counted, foreign},
@@ -43,10 +44,29 @@ pub(crate) async fn result(
     Extension(visit): Extension<Visit>,
     uri: Uri,
 ) -> Result<Markup, Failure> {
+    show(&app, &visit, &uri, None).await
+}
+
+/// Like [`result`], for messages that were selected in a filtered list.
+pub(crate) async fn result_in_list(
+    State(app): State<Arc<App>>,
+    Extension(visit): Extension<Visit>,
+    uri: Uri,
+    Posted(fields): Posted,
+) -> Result<Markup, Failure> {
+    show(&app, &visit, &uri, fields.exact(ORIGIN)).await
+}
+
+async fn show(
+    app: &App,
+    visit: &Visit,
+    uri: &Uri,
+    filter: Option<&str>,
+) -> Result<Markup, Failure> {
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let report = Report::read(&fields)
         .ok_or_else(|| Failure::bad("The URL of this report is not complete."))?;
-    Ok(report.page(&app, &visit, None).await)
+    Ok(report.page(app, visit, filter, None).await)
 }
 
 impl Report {
@@ -83,7 +103,13 @@ impl Report {
     }
 
     /// Shows the outcomes even if the database is unreachable, and otherwise adds each message's current status.
-    pub(super) async fn page(&self, app: &App, visit: &Visit, failure: Option<&Failure>) -> Markup {
+    pub(super) async fn page(
+        &self,
+        app: &App,
+        visit: &Visit,
+        filter: Option<&str>,
+        failure: Option<&Failure>,
+    ) -> Markup {
         let action = self.action;
         let ids = Vec::from_iter(self.outcomes.iter().map(|(id, _)| *id));
         let current = app.tables.messages(&app.outbox).get(&ids).await.ok();
@@ -111,7 +137,7 @@ impl Report {
                     Outcome::Failed => span.tag.bad { "failed" },
                     Outcome::NotAttempted => span.tag.warn { "not attempted" },
                 }
-                @if let Some(story) = story { small { (standing(visit, &story.standing)) } }
+                @if let Some(story) = story { small { (standing(visit, story)) } }
             };
             (label, cell)
         });
@@ -121,7 +147,7 @@ impl Report {
             @if let Some(failure) = failure {
                 p.notice role="alert" { (failure.title) ": " (foreign(&failure.text)) }
             }
-            (list(visit, action, "Result", &Vec::from_iter(rows)))
+            (list(visit, action, filter, "Result", &Vec::from_iter(rows)))
         };
         page(visit, &title, Watch::Still, main)
     }
