@@ -126,7 +126,7 @@ fn describe(
                     small {
                         @match lacks.until {
                             Some(until) => { "Delivery resumes in " (ahead(until)) "." }
-                            None => "Messages wait without using up attempts. If the error is about a password or a setting, fix that first.",
+                            None => "Messages wait, and an outage uses none of their attempts. If the error is about a password or a setting, fix that first.",
                         }
                     }
                 }

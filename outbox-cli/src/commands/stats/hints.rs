@@ -91,7 +91,7 @@ fn for_incident(incident: &Incident<'_>) -> Vec<Hint> {
             }
             Problem::Unavailable => suggest(
                 format!(
-                    "{name} is retried without using up attempts; if the error names a setting or a password, fix that"
+                    "{name} is retried automatically, and an outage uses no attempts; if the error names a setting or a password, fix that"
                 ),
                 None,
             ),
