@@ -159,10 +159,10 @@ impl Poller for Claimer<'_> {
         if !run.setup.has_turn() {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;
             Ok(Step::Again)
-        } else if self.has_room() {
-            self.is_stuck = false;
-            self.probe_or_claim().await
-        } else if self.is_stuck {
+        } else if let has_room = self.has_room()
+            && (has_room || self.is_stuck)
+        {
+            self.is_stuck = !has_room;
             self.probe_or_claim().await
         } else {
             let may_get_stuck = run.mode == Mode::Serve && run.setup.handlers() > 1;
