@@ -36,7 +36,8 @@ async fn ten_frozen_topics_leave_room_for_others(db: Db) {
 }
 
 async fn hanging_messages_delay_no_good_one_while_the_relay_has_room(db: Db) {
-    for (topics, hanging) in [(2, 10), (3, 14), (10, 4)] {
+    // First retries that hang get half of their topic's 16 slots, and all of them half of the relay's 64.
+    for (topics, hanging, retried) in [(2, 10, 16), (3, 14, 24), (10, 4, 32)] {
         // The calls of the second round outlast the test.
         let is_second_round = Gate::closed();
         let gate = is_second_round.clone();
@@ -66,13 +67,13 @@ async fn hanging_messages_delay_no_good_one_while_the_relay_has_room(db: Db) {
         publish("hangs", hanging).await;
         let relay = each!(db, pool => Relay::forwarding(pool, forwards)).grace(secs(0));
         let relay = relay.build().await.expect("starts").spawn();
-        let have_started = async |rounds: usize| {
+        let have_started = async |least: usize| {
             let calls = async || broker.calls().len();
-            eventually(LONG, calls, |calls| *calls >= rounds * topics * hanging).await;
+            eventually(LONG, calls, |calls| *calls >= least).await;
         };
-        have_started(1).await;
+        have_started(topics * hanging).await;
         is_second_round.open();
-        have_started(2).await;
+        have_started(topics * hanging + retried).await;
 
         publish("good", 1).await;
         let delivered = async || relay.counts().delivered;
