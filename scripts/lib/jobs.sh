@@ -5,7 +5,7 @@
 list_full() {
     cat <<'TEXT'
   frameworks      the manual's code for Prisma, Drizzle, Kysely, Knex, zod and pydantic
-  simulation      real relays on a store in memory, with new seeds
+  simulation      real relays on a store in memory, with new seeds, and a whole day of bad messages
   editor          the macros in rust-analyzer and in rustdoc: completion, tooltips, navigation and renames
   galera          a cluster of three MariaDB nodes
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
