@@ -58,7 +58,7 @@ pub fn topics(count: usize) -> impl Iterator<Item = String> {
 }
 
 /// Freezes the destination of ten topics, beside a healthy topic and a handler. After one timeout, the ten topics must leave a quarter of the
-/// relay to the others. No message may use an attempt, and all must arrive after `thaw`.
+/// relay to the others. No message may use an attempt meanwhile, and all must arrive after `thaw`.
 ///
 /// `timeout` is the sink's own. Only the jobs wait that long; otherwise the relay cancels the calls earlier.
 ///
@@ -79,7 +79,7 @@ pub async fn frozen(
         (secs(4), secs(4))
     };
     let app = App::of(sink);
-    let relay = crate::relay!(db, TEN_TOPICS, app; max_attempts(1), handler_timeout(of_relay));
+    let relay = crate::relay!(db, TEN_TOPICS, app; handler_timeout(of_relay));
     let relay = relay.spawn();
     publish(db, 10, 1).await;
     forwarded(db).await;
@@ -90,6 +90,8 @@ pub async fn frozen(
     let (rounds, longest) = app.tested.watch(db, &[TASK, OTHER_TASK], timeout).await;
     assert!(!is_full || longest < timeout / 2, "waited {longest:?}");
     assert_eq!(db.count("attempts > 0 AND state <> 'processing'").await, 0);
+    assert_eq!(relay.counts().failed, 0);
+    // A call can time out just after the thaw, while others get their answers. That uses an attempt.
     thaw(&relay).await;
     ends(db, relay, 10 * (1 + BACKLOG) + 2 * rounds, 0).await;
 }
