@@ -33,7 +33,7 @@ impl Setup {
 }
 
 impl Common {
-    pub(super) fn new(_: &Config, _: Arc<Counters>, _: CancellationToken) -> Self {
+    pub(super) fn new(_: &Setup, _: Arc<Counters>, _: CancellationToken) -> Self {
         Self
     }
 
