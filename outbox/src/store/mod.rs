@@ -129,7 +129,7 @@ pub(crate) use self::{
     catalog::{
         AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,
     },
-    claim::{Claim, Claimed, Claims, LastFailure, Probe, Reclaimed, Watermark, Withheld},
+    claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
     credentials::Provider,
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},

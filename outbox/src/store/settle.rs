@@ -144,7 +144,7 @@ impl FailureText {
         }
     }
 
-    /// Sets the entry's flag `hung`, which the next claim returns in [`LastFailure`](super::LastFailure).
+    /// Sets the entry's flag `hung`, which the next claim returns in [`LastFailure`](super::claim::LastFailure).
     pub(crate) fn hung(self, has_hung: bool) -> Self {
         Self { has_hung, ..self }
     }

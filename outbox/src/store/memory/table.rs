@@ -17,10 +17,9 @@ use crate::{
         route::{Queue, Route, Variant, lane_column},
     },
     store::{
-        Announcement, Claim, Claimed, DbTime, FailureText, LastFailure, LeaseId, LiveRelay,
-        Notification, Position, Probe, Reclaimed, Recorded, Renewed, Settlement, Verdict,
-        Watermark, Written,
-        claim::BytesLeft,
+        Announcement, Claim, Claimed, DbTime, FailureText, LeaseId, LiveRelay, Notification,
+        Position, Probe, Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark, Written,
+        claim::{BytesLeft, LastFailure},
         reclaim::{self, Expired, ExpiredRows},
     },
 };
