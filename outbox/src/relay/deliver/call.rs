@@ -401,8 +401,11 @@ fn record_answer(
                 deliveries.failed(served, leased, &failed, chance)
             });
         }
-        // The broker answered for other messages in the meantime, so the silence counts against this one.
-        Reply::Silence(why) if served.availability.heard_during(admitted) => {
+        // The broker answered for other messages in the meantime, so the silence counts against this one. A trial may have been sent
+        // just before the broker recovered, so its silence says nothing.
+        Reply::Silence(why)
+            if !admitted.is_trial() && served.availability.heard_during(admitted) =>
+        {
             let failed = Failed::retry(why);
             rows.settle(number, |leased| {
                 deliveries.failed(served, leased, &failed, chance)
