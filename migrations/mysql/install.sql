@@ -1,8 +1,8 @@
--- Creates the tables of the outbox in table format 13. The manual describes every column, on the page about the tables.
+-- Creates the tables of the outbox in table format 14. The manual describes every column, on the page about the tables.
 -- Each statement commits by itself. If the script is interrupted, run it again. Times are in UTC.
 
 -- A script cannot raise an error, but sql_mode rejects this text, and the server's error quotes it.
-SET @outbox_refusal = (SELECT IF(SUM(column_name = 'reconvert') = 0,
+SET @outbox_refusal = (SELECT IF(SUM(column_name = 'follows') = 0,
         'the message table already exists: print an upgrade with --from or choose another name with --table', NULL)
     FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = 'outbox');
 SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
@@ -14,7 +14,7 @@ CREATE TABLE IF NOT EXISTS `outbox_history` (
     `applied_at` DATETIME(6) NOT NULL DEFAULT (UTC_TIMESTAMP(6))
 ) ENGINE = InnoDB;
 
-SET @outbox_refusal = (SELECT IF(COUNT(*) IN (0, 13), NULL, 'the tables already exist in another format: run outbox migrate')
+SET @outbox_refusal = (SELECT IF(COUNT(*) IN (0, 14), NULL, 'the tables already exist in another format: run outbox migrate')
     FROM `outbox_history`);
 SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
 
@@ -75,6 +75,7 @@ CREATE TABLE IF NOT EXISTS `outbox` (
     `source` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin,
     `source_id` VARCHAR(512),
     `reconvert` BOOLEAN,
+    `follows` BINARY(16),
 
     -- A row that a relay could not read would stop its whole route, so the table rejects it.
     CHECK (`state` IN ('pending', 'processing', 'delivered', 'dead')),
@@ -143,6 +144,7 @@ CREATE TABLE IF NOT EXISTS `outbox_journal` (
     `reason` LONGTEXT,
     `replaced` LONGTEXT,
     `subscriber` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin NOT NULL DEFAULT '',
+    `request` BIGINT,
     PRIMARY KEY (`id`, `part`),
     KEY `message` (`message`, `id`),
     KEY `at` (`at`)
@@ -296,4 +298,4 @@ FROM `outbox` AS o;
 
 -- This comes last, so that no relay starts before the tables are complete.
 INSERT IGNORE INTO `outbox_history` (`version`, `min_reader`)
-VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8);
+VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8), (14, 8);

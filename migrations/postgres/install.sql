@@ -1,4 +1,4 @@
--- Creates the tables of the outbox in table format 13. The manual describes every column, on the page about the tables.
+-- Creates the tables of the outbox in table format 14. The manual describes every column, on the page about the tables.
 -- Run this script in one transaction.
 
 -- CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
@@ -49,7 +49,8 @@ CREATE TABLE "public"."outbox" (
     "erased_at" timestamptz,
     "source" text COLLATE "C",
     "source_id" text COLLATE "C",
-    "reconvert" boolean
+    "reconvert" boolean,
+    "follows" uuid
 ) WITH (
     -- All rows of a queue are replaced quickly, so the table is vacuumed early.
     autovacuum_vacuum_scale_factor = 0.01,
@@ -108,10 +109,38 @@ CREATE INDEX "outbox_remembered" ON "public"."outbox"
 CREATE INDEX "outbox_dead" ON "public"."outbox" ((coalesce("settled_at", "created_at")), "id")
     WHERE "state" = 'dead';
 
+-- The newest time that an ordered message has got, in microseconds. A sequence belongs to no transaction, so publishers neither wait for
+-- each other nor conflict.
+CREATE SEQUENCE IF NOT EXISTS "public"."outbox_clock";
+
+-- Returns the time of an ordered message. For several messages, it returns the first of as many consecutive microseconds. If the clock has
+-- stepped back, the time continues from the newest one instead, so that no message overtakes an earlier one. That is limited to a minute,
+-- or a clock that was once a year ahead would stop all ordered topics for a year.
+CREATE OR REPLACE FUNCTION "public"."outbox_stamp"(messages integer) RETURNS timestamptz
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    newest bigint := pg_sequence_last_value('"public"."outbox_clock"');
+    first bigint := date_part('epoch', clock_timestamp()) * 1000000;
+    further integer := LEAST(GREATEST(messages, 1), 1000) - 1;
+BEGIN
+    IF newest - first BETWEEN 0 AND 60000000 THEN
+        first := (SELECT max(nextval('"public"."outbox_clock"')) FROM generate_series(0, further)) - further;
+    ELSE
+        newest := setval('"public"."outbox_clock"', first + further);
+    END IF;
+    RETURN timestamptz 'epoch' + first * interval '1 microsecond';
+END
+$$;
+
+-- Every role that publishes needs it, and needs no privilege on the sequence.
+GRANT EXECUTE ON FUNCTION "public"."outbox_stamp"(integer) TO PUBLIC;
+
 -- The rules for a message's row. A row that a relay could not read would stop its whole route, so the table rejects it.
 --
 -- CHECK constraints would do the same, but Postgres parses them again for every statement, which takes most of the time of a publish.
--- The function uses only built-in names, so it works with any search path.
+--
+-- The function also stamps a new message that has a key and is due at once, because its topic may be ordered. A trigger of its own would
+-- slow down every publish. The last condition covers a clock that steps back during the INSERT.
 CREATE OR REPLACE FUNCTION "public"."outbox_check"() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
     broken text;
@@ -140,13 +169,21 @@ BEGIN
     IF broken IS NOT NULL THEN
         RAISE check_violation USING MESSAGE = 'new row for relation "outbox" breaks a rule of the outbox: ' || broken;
     END IF;
-    RETURN NULL;
+    IF TG_OP = 'INSERT' AND NEW.key IS NOT NULL AND NEW.message_id IS NULL AND NEW.state = 'pending'
+        AND (NEW.available_at BETWEEN statement_timestamp() AND clock_timestamp()
+            OR clock_timestamp() < statement_timestamp() AND NEW.available_at < statement_timestamp() + interval '1 second')
+    THEN
+        NEW.available_at := "public"."outbox_stamp"(1);
+        -- Otherwise the message would look delayed.
+        NEW.created_at := CASE WHEN NEW.created_at >= statement_timestamp() THEN clock_timestamp() ELSE NEW.created_at END;
+    END IF;
+    RETURN NEW;
 END
 $$;
 
 -- The library's frequent statements write only valid values, and skip the check: a publish sets `seq` to 0, and every claim and settle
 -- changes the fencing token.
-CREATE TRIGGER "outbox_inserted" AFTER INSERT ON "public"."outbox"
+CREATE TRIGGER "outbox_inserted" BEFORE INSERT ON "public"."outbox"
     FOR EACH ROW WHEN (NEW."seq" <> 0) EXECUTE FUNCTION "public"."outbox_check"();
 CREATE TRIGGER "outbox_updated" AFTER UPDATE OF "version", "headers", "state", "attempts", "unsettled", "errors", "redrives",
         "available_at", "created_at", "leased_until", "settled_at", "lane", "share", "retry_at", "expires_from", "on_expiry"
@@ -205,6 +242,7 @@ CREATE TABLE "public"."outbox_journal" (
     "reason" text,
     "replaced" text,
     "subscriber" text COLLATE "C" NOT NULL DEFAULT '',
+    "request" bigint,
     PRIMARY KEY ("id", "part")
 );
 
@@ -390,6 +428,27 @@ $$;
 -- The function has the privileges of its caller. The grant is for databases where functions are private by default.
 GRANT EXECUTE ON FUNCTION "public"."outbox_has_copies"(uuid) TO PUBLIC;
 
+-- Frees a dedup key whose period has ended, which a relay may not have done yet. Returns whether it is worth publishing again: no
+-- delivered message has the key now. A denied statement would abort the caller's transaction, so the privileges are checked first.
+CREATE OR REPLACE FUNCTION "public"."outbox_free_key"(of_topic text, taken text) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    IF NOT (has_table_privilege('"public"."outbox"', 'SELECT') AND has_column_privilege('"public"."outbox"', 'dedup_key', 'UPDATE')) THEN
+        RETURN false;
+    END IF;
+    UPDATE "public"."outbox" SET "dedup_key" = NULL
+    WHERE "topic" = of_topic COLLATE "C" AND "dedup_key" = taken COLLATE "C" AND "state" || '' = 'delivered'
+        AND CASE WHEN "dedup_window_ms" IS NULL THEN "remembered_until" IS NOT NULL
+            ELSE coalesce("remembered_until", coalesce("settled_at", "created_at")
+                + LEAST(GREATEST("dedup_window_ms", 0), 3155760000000) * interval '1 millisecond') <= clock_timestamp() END;
+    RETURN NOT EXISTS (SELECT FROM "public"."outbox"
+        WHERE "topic" = of_topic COLLATE "C" AND "dedup_key" = taken COLLATE "C" AND "state" || '' = 'delivered');
+END
+$$;
+
+-- The function has the privileges of its caller.
+GRANT EXECUTE ON FUNCTION "public"."outbox_free_key"(text, text) TO PUBLIC;
+
 -- Validates a message, publishes it in the caller's transaction, and notifies listening relays. Returns the message's id, or NULL if a
 -- message with this id or dedup key already exists. The caller needs INSERT on the table, and SELECT if it passes an id.
 CREATE OR REPLACE FUNCTION "public"."outbox_publish"(
@@ -436,16 +495,19 @@ BEGIN
 
     -- Relays sort the rows of an ordered topic into lanes. They rely on the transaction having its id before the clock is read.
     PERFORM pg_current_xact_id();
-    due := clock_timestamp() + coalesce(delay, interval '0');
-    INSERT INTO "public"."outbox" ("id", "topic", "version", "key", "payload", "headers", "dedup_key", "available_at",
-        "expires_from", "expires_after_ms", "on_expiry", "dedup_window_ms")
-    VALUES (id, topic, version, key, payload, headers, dedup_key, due, CASE WHEN expires_after IS NOT NULL THEN due END,
-        ceil(extract(epoch FROM expires_after) * 1000), CASE WHEN expires_after IS NOT NULL THEN on_expiry END,
-        ceil(extract(epoch FROM dedup_window) * 1000))
-    ON CONFLICT DO NOTHING;
-    IF NOT FOUND THEN
-        RETURN NULL;
-    END IF;
+    FOR try IN 1..2 LOOP
+        due := clock_timestamp() + coalesce(delay, interval '0');
+        INSERT INTO "public"."outbox" ("id", "topic", "version", "key", "payload", "headers", "dedup_key", "available_at",
+            "expires_from", "expires_after_ms", "on_expiry", "dedup_window_ms")
+        VALUES (id, topic, version, key, payload, headers, dedup_key, due, CASE WHEN expires_after IS NOT NULL THEN due END,
+            ceil(extract(epoch FROM expires_after) * 1000), CASE WHEN expires_after IS NOT NULL THEN on_expiry END,
+            ceil(extract(epoch FROM dedup_window) * 1000))
+        ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+        IF try = 2 OR dedup_key IS NULL OR NOT "public"."outbox_free_key"(topic, dedup_key) THEN
+            RETURN NULL;
+        END IF;
+    END LOOP;
 
     IF NOT wake THEN
         RETURN id;
@@ -476,7 +538,7 @@ DECLARE
         '"public"."outbox_subscribers"', '"public"."outbox_pauses"', '"public"."outbox_outages"', '"public"."outbox_settings"',
         '"public"."outbox_topics"', '"public"."outbox_lanes"', '"public"."outbox_schedules"', '"public"."outbox_locks"',
         '"public"."outbox_sources"', '"public"."outbox_received"', '"public"."outbox_traffic"', '"public"."outbox_status"',
-        '"public"."outbox_history"', pg_get_serial_sequence('"public"."outbox"', 'seq')];
+        '"public"."outbox_history"', '"public"."outbox_clock"', pg_get_serial_sequence('"public"."outbox"', 'seq')];
     given record;
 BEGIN
     FOR given IN SELECT DISTINCT c.oid::regclass AS id, CASE acl.grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(acl.grantee) END AS role
@@ -492,4 +554,4 @@ END
 $$;
 
 INSERT INTO "public"."outbox_history" ("version", "min_reader")
-VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8);
+VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8), (14, 8);

@@ -30,7 +30,8 @@ BEGIN
             (9, '"public"."outbox_status"', ARRAY[messages]),
             (10, '"public"."outbox_sources"', ARRAY[relays]),
             (10, '"public"."outbox_received"', ARRAY[relays]),
-            (12, '"public"."outbox_traffic"', ARRAY[relays])
+            (12, '"public"."outbox_traffic"', ARRAY[relays]),
+            (14, '"public"."outbox_clock"', ARRAY[messages])
         ) AS listed (migration, name, models)
         JOIN pg_class AS own ON own.oid = to_regclass(listed.name)
         JOIN pg_class AS model ON model.oid = listed.models[1]

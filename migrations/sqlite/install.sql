@@ -1,4 +1,4 @@
--- Creates the tables of the outbox in table format 13. The manual describes every column, on the page about the tables.
+-- Creates the tables of the outbox in table format 14. The manual describes every column, on the page about the tables.
 -- Run this script in one transaction. Times are milliseconds since 1970, in UTC.
 --
 -- The tables check their types themselves, because SQLite before 3.37 cannot open a file that has a strict table.
@@ -79,6 +79,7 @@ CREATE TABLE "main"."outbox" (
     "source" TEXT,
     "source_id" TEXT,
     "reconvert" INTEGER,
+    "follows" TEXT,
     CONSTRAINT "outbox_times" CHECK (
         "available_at" BETWEEN 0 AND 253402300799999
         AND "created_at" BETWEEN 0 AND 253402300799999
@@ -185,6 +186,7 @@ CREATE TABLE "main"."outbox_journal" (
     "reason" TEXT,
     "replaced" TEXT,
     "subscriber" TEXT NOT NULL DEFAULT '',
+    "request" INTEGER,
     PRIMARY KEY ("id", "part")
 );
 
@@ -309,6 +311,29 @@ CREATE TABLE "main"."outbox_traffic" (
     PRIMARY KEY ("minute", "topic", "subscriber")
 ) WITHOUT ROWID;
 
+-- The newest time that an ordered message has got, and whether the clock was behind that time. The table has one row.
+CREATE TABLE "main"."outbox_clock" (
+    "at" INTEGER NOT NULL,
+    "raised" INTEGER NOT NULL
+);
+
+INSERT INTO "main"."outbox_clock" ("at", "raised") VALUES (0, 0);
+
+-- If the clock has stepped back, an ordered message gets the newest time instead, so that it overtakes no earlier one. That is limited to
+-- a minute, or a clock that was once a year ahead would stop all ordered topics for a year. Equal times are ordered by rowid, and a rowid
+-- can be reused, so each step adds a millisecond.
+CREATE TRIGGER "main"."outbox_stamp" AFTER INSERT ON "outbox"
+WHEN new."key" IS NOT NULL AND new."message_id" IS NULL AND new."state" = 'pending'
+    AND (new."lane" > 0 OR EXISTS (SELECT 1 FROM "outbox_topics" WHERE "topic" = new."topic" AND "ordered"))
+    AND new."available_at" = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+BEGIN
+    UPDATE "outbox_clock" SET "raised" = "at" - new."available_at" BETWEEN 1 AND 60000,
+        "at" = CASE WHEN "at" - new."available_at" BETWEEN 1 AND 60000 THEN "at" + 1 - "raised" ELSE new."available_at" END
+    WHERE "at" <> new."available_at";
+    UPDATE "outbox" SET "available_at" = (SELECT "at" FROM "outbox_clock")
+    WHERE (SELECT "at" FROM "outbox_clock") > new."available_at" AND rowid = new.rowid;
+END;
+
 -- What each message is waiting for, with times in UTC. The view is for people: relays don't use it, and its wording may change.
 CREATE VIEW "main"."outbox_status" AS
 SELECT o.id, o.topic, o.subscriber, o.key, o.version, o.state,
@@ -348,4 +373,4 @@ CREATE TABLE IF NOT EXISTS "main"."outbox_history" (
 );
 
 INSERT INTO "main"."outbox_history" ("version", "min_reader")
-VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8);
+VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8), (14, 8);

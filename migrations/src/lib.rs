@@ -5,7 +5,7 @@
 //! the history table.
 
 /// The current table format.
-pub const LATEST: i32 = 13;
+pub const LATEST: i32 = 14;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +52,7 @@ pub const POSTGRES: Scripts = Scripts {
         migration(11, 8, include_str!("../postgres/0011_service_file.sql")),
         migration(12, 8, include_str!("../postgres/0012_traffic.sql")),
         migration(13, 8, include_str!("../postgres/0013_receiving.sql")),
+        migration(14, 8, include_str!("../postgres/0014_keys.sql")),
     ],
     transition_start: include_str!("../postgres/transition_start.sql"),
     transition_end: include_str!("../postgres/transition_end.sql"),
@@ -76,6 +77,7 @@ pub const MYSQL: Scripts = Scripts {
         migration(11, 8, include_str!("../mysql/0011_service_file.sql")),
         migration(12, 8, include_str!("../mysql/0012_traffic.sql")),
         migration(13, 8, include_str!("../mysql/0013_receiving.sql")),
+        migration(14, 8, include_str!("../mysql/0014_keys.sql")),
     ],
     transition_start: include_str!("../mysql/transition_start.sql"),
     transition_end: include_str!("../mysql/transition_end.sql"),
@@ -100,6 +102,7 @@ pub const SQLITE: Scripts = Scripts {
         migration(11, 8, include_str!("../sqlite/0011_service_file.sql")),
         migration(12, 8, include_str!("../sqlite/0012_traffic.sql")),
         migration(13, 8, include_str!("../sqlite/0013_receiving.sql")),
+        migration(14, 8, include_str!("../sqlite/0014_keys.sql")),
     ],
     transition_start: include_str!("../sqlite/transition_start.sql"),
     transition_end: include_str!("../sqlite/transition_end.sql"),

@@ -161,7 +161,7 @@ async fn an_older_table_format_suggests_migrate(db: Db) {
     for args in [&["stats"][..], &["migrate", "--check"], &["dead", "list"]] {
         let ran = outbox(&db, args).await;
         let text = ran.fails(1);
-        let told = "have format 1, but this build needs format 13; run `outbox migrate`\n";
+        let told = "have format 1, but this build needs format 14; run `outbox migrate`\n";
         assert!(text.ends_with(told), "{}", ran.shown());
     }
 }

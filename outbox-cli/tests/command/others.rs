@@ -50,7 +50,7 @@ async fn an_empty_database_is_migrated(db: Db) {
     );
     assert_eq!(
         outbox(&db, &["migrate", "--check"]).await.ok(),
-        "the tables are compatible with this command: table format 13, or a later compatible format\n"
+        "the tables are compatible with this command: table format 14, or a later compatible format\n"
     );
     outbox(&db, &["migrate"]).await.ok();
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
@@ -82,7 +82,7 @@ async fn an_upgrade_from_format_6_waits_for_its_relays_to_stop(db: Db) {
     db.execute(&stopped).await;
     assert_eq!(
         outbox(&db, &["migrate"]).await.ok(),
-        "upgraded the tables of the outbox `outbox` to table format 13\n"
+        "upgraded the tables of the outbox `outbox` to table format 14\n"
     );
     assert_eq!(
         outbox(&db, &["migrate"]).await.ok(),

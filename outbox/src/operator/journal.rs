@@ -58,8 +58,6 @@ impl Outbox {
     /// Returns a copy of this outbox that marks its [journal](Self::journal) entries as those of one request, such as a submitted form.
     /// If the request arrives again, [`JournalEntry::is_of_request`] shows what it has already changed.
     ///
-    /// The number replaces the last, random bits of each entry's id, so derive it from something random.
-    ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid, request: u32) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default().operated_by("ann").for_request(request);

@@ -24,8 +24,9 @@ impl ClockWatch {
         let step = before.plus(asked_at - arrived_at).since(now);
         if step > TOLERANCE {
             tracing::warn!(
-                "the database's clock has stepped back by about {step:.0?}; for that long, new messages can overtake earlier ones \
-                 of their key, and `receive_newer_by_publisher_clock` can skip them; make the server's time service slew the clock instead"
+                "the database's clock has stepped back by about {step:.0?}; for that long, ordered messages wait, or on MySQL and MariaDB \
+                 and beyond a minute, can overtake earlier ones of their key, so that `receive_newer_by_publisher_clock` skips them; make \
+                 the server's time service slew the clock instead"
             );
         }
     }

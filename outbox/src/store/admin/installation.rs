@@ -198,7 +198,10 @@ fn repair(table: &Table, dialect: Dialect, parts: &[String]) -> Vec<String> {
             Some(index) if lacks(index) => {
                 repair.push(statement.replacen(" INDEX ", " INDEX IF NOT EXISTS ", 1))
             }
-            None if lacks_functions && statement.contains(" FUNCTION ") => {
+            None if lacks_functions
+                && (statement.contains(" FUNCTION ")
+                    || statement.starts_with("CREATE SEQUENCE")) =>
+            {
                 repair.push(statement.replacen("CREATE TRIGGER", "CREATE OR REPLACE TRIGGER", 1));
             }
             _ => {}

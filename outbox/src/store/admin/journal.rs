@@ -8,7 +8,7 @@ use super::{
     Access, Admin, Executor,
     dead_letters::of_topic,
     one,
-    statement::{File, sql_file},
+    statement::{File, Value, sql_file},
 };
 use crate::{
     row::route::Queue,
@@ -94,7 +94,8 @@ impl Executor<'_> {
             .bind(entry.filter.as_deref())
             .bind(entry.count)
             .bind(entry.reason.as_deref())
-            .bind(entry.replaced.as_deref());
+            .bind(entry.replaced.as_deref())
+            .bind(Value::Big(entry.signature.request.map(i64::from)));
         // On Postgres, a failed statement aborts its whole transaction.
         let savepoint = !entry.is_required() && self.dialect == Dialect::Postgres;
         if savepoint {
@@ -138,16 +139,10 @@ pub(crate) struct Signature {
     pub(crate) request: Option<u32>,
 }
 
-/// Puts a request's number into the last 32 bits of an entry's id. They are random, so the ids stay unique and in order.
-fn marked(id: Uuid, request: u32) -> Uuid {
-    Uuid::from_u128((id.as_u128() >> 32 << 32) | u128::from(request))
-}
-
 impl Entry {
     pub(crate) fn new(signature: &Signature, action: &'static str) -> Self {
-        let id = Uuid::now_v7();
         Self {
-            id: signature.request.map_or(id, |request| marked(id, request)),
+            id: Uuid::now_v7(),
             part: 0,
             signature: signature.clone(),
             action,
@@ -222,14 +217,14 @@ pub struct JournalEntry {
     pub reason: Option<String>,
     /// The previous payload, if the action replaced it.
     pub replaced: Option<String>,
+    request: Option<i64>,
 }
 
 impl JournalEntry {
-    /// Whether the entry was written [for this request](crate::Outbox::for_request). One in four billion other entries also passes, so
-    /// compare the action or the message too.
+    /// Whether the entry was written [for this request](crate::Outbox::for_request).
     #[must_use]
     pub fn is_of_request(&self, request: u32) -> bool {
-        self.id == marked(self.id, request)
+        self.request == Some(request.into())
     }
 
     /// Reads the columns in the order of the fields. `subscriber` follows `topic`.
@@ -250,6 +245,7 @@ impl JournalEntry {
             count: row.rows(10)?,
             reason: row.maybe_text(11)?,
             replaced: row.maybe_text(12)?,
+            request: row.maybe_big(13)?,
         })
     }
 }

@@ -303,7 +303,7 @@ async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
     };
     let before = read().await;
     // Apply the scripts by hand, as any tool could, one format after the other and with a custom table name.
-    for versions in std::iter::once(1..=2).chain((3..=13).map(|version| version..=version)) {
+    for versions in std::iter::once(1..=2).chain((3..=14).map(|version| version..=version)) {
         file.execute(&scripts(&db, versions, "naïve-Outbox")).await;
     }
     assert_eq!(read().await, before);

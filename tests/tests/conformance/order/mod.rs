@@ -2,6 +2,7 @@
 
 mod amendments;
 mod busy_lanes;
+mod clock;
 mod group_claims;
 mod group_drains;
 mod groups;

@@ -175,7 +175,7 @@ async fn newer_tables_are_rejected_once_they_are_incompatible(db: Db) {
     assert!(error.is_schema_mismatch(), "{error}");
     let text = error.to_string();
     assert!(
-        text.contains("98") && text.contains("97") && text.contains("supports format 13"),
+        text.contains("98") && text.contains("97") && text.contains("supports format 14"),
         "the versions are named: {text}"
     );
 

@@ -29,7 +29,7 @@ on_every_database! {
         #[ignore = "needs the program sqlite3; run scripts/test"]
         the_transition_does_not_end_before_migration_9,
         #[ignore = "needs the program sqlite3; run scripts/test"]
-        released_tables_in_a_transition_work_unchanged,
+        released_tables_in_a_transition_work_beside_its_triggers,
         #[ignore = "needs the program sqlite3; run scripts/test"]
         released_tables_in_a_transition_work_after_its_end,
         #[ignore = "needs the program sqlite3; run scripts/test"]
@@ -211,10 +211,10 @@ async fn the_transition_does_not_end_before_migration_9(db: Db) {
     db.remove().await;
 }
 
-async fn released_tables_in_a_transition_work_unchanged(db: Db) {
+async fn released_tables_in_a_transition_work_beside_its_triggers(db: Db) {
     let db = load(&db, IN_TRANSITION).await;
     let migrated = each!(db, pool => db.outbox().migrate(pool).await);
-    assert_eq!(migrated.expect("opens"), Migrated::UpToDate);
+    assert_eq!(migrated.expect("opens"), Migrated::Upgraded { from: 13 });
     assert!(has_transition(&db).await);
     is_decoded(&db).await;
     shop::delivers_everything(&db).await;
@@ -235,6 +235,7 @@ async fn released_tables_in_a_transition_work_unchanged(db: Db) {
 
 async fn released_tables_in_a_transition_work_after_its_end(db: Db) {
     let old = load(&db, IN_TRANSITION).await;
+    upgrade(&old).await;
     // The second run stands for a user who is unsure whether the script has run.
     for _ in 0..2 {
         run_by_client(&old, &script(&db, TableChange::EndTransition)).expect("ends");

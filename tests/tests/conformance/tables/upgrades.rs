@@ -116,7 +116,7 @@ async fn an_older_table_is_refused_and_then_upgraded(db: Db) {
     );
     let text = error.to_string();
     assert!(
-        text.contains("have format 1") && text.contains("needs format 13"),
+        text.contains("have format 1") && text.contains("needs format 14"),
         "{text}"
     );
     assert!(text.contains("outbox::migrate"), "{text}");

@@ -84,6 +84,16 @@ o.state || '' = 'pending' AND o.unsettled + 0 = 0
     FROM "public"."outbox" AS held
     WHERE held.topic = <<1>> COLLATE "C" AND held.dedup_key = <<2>> COLLATE "C" AND held.subscriber > '') IS NOT TRUE);
 
+-- name: due_time
+-- The due time of a new row in lane <<1>>, which is delayed by <<2>> or due at <<3>>, both in microseconds.
+CASE WHEN <<1>> > 0 AND pg_current_xact_id() IS NOT NULL AND <<2>> = 0 THEN "public"."outbox_stamp"(1)
+    ELSE COALESCE(clock_timestamp() + <<2>> * interval '1 microsecond',
+        GREATEST(clock_timestamp(), timestamptz 'epoch' + <<3>> * interval '1 microsecond')) END;
+
+-- name: is_stub_of_replace
+-- The delivered row keeps a key from `replace` for its subscribers' copies. Only `forget` deletes it, because it looks for those.
+(o.late_replacements >= 1000 AND o.remembered_until IS NOT NULL AND o.dedup_key IS NOT NULL);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND pause.subscriber IN ('', <<2>>));

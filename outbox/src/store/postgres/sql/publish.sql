@@ -12,13 +12,12 @@ INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, pay
     expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, dedup_window_ms, state, settled_at)
 SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
     CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, $17, <<state>>
-FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
-    GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
+FROM (SELECT {{due_time($6, $14, $15)}}) AS message (due_at)
 WHERE NOT ($16 AND "public"."outbox_has_copies"($1)) AND <<unless_held>>
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: many
--- Like `one`, for arrays. All rows in lanes share one token.
+-- Like `one`, for arrays. All rows in lanes share one token, and the trigger stamps them.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
     expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, dedup_window_ms, state, settled_at)
 SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
@@ -43,8 +42,7 @@ INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, pay
     expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
     CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, <<state>>
-FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
-    GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
+FROM (SELECT {{due_time($6, $14, $15)}}) AS message (due_at)
 RETURNING 1;
 
 -- name: many_fresh
@@ -54,9 +52,7 @@ INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, pay
 SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
     CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 0, <<state>>
 FROM (
-    SELECT *, CASE WHEN lane = 0 OR pg_current_xact_id() IS NOT NULL
-        THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
-            GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')) END AS due_at
+    SELECT *, {{due_time(lane, delay, at)}} AS due_at
     FROM unnest($1::uuid[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::smallint[], $7::text[], $8::json[], $9::json[],
         $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[])
         WITH ORDINALITY AS row (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry,
@@ -74,19 +70,23 @@ VALUES ($1, $2, <<version>>, $4, $5, $6, $7::json, $8::json, clock_timestamp(), 
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, lane, fencing_token, available_at,
     seq, state, settled_at)
 VALUES ($1, $2, <<version>>, $4, $5, $6, $7::json, $8::json, $9, gen_random_uuid(),
-    CASE WHEN pg_current_xact_id() IS NOT NULL THEN clock_timestamp() END, 0, <<state>>);
+    CASE WHEN pg_current_xact_id() IS NOT NULL THEN "public"."outbox_stamp"(1) END, 0, <<state>>);
 
 -- name: many_alike
 -- Inserts fresh rows that are due immediately, and differ only in id, key, payload and lane, which takes four arrays instead of
 -- fifteen. $9 is empty if the topic is not ordered. `available_at` is set explicitly, because its default would be evaluated after a
--- captured row's `settled_at`. `unnest` is in the select list, because in a FROM clause it would copy each array first.
+-- captured row's `settled_at`. `unnest` is in the select list, because in a FROM clause it would copy each array first. Rows in
+-- lanes need different times, because the ids of their subscribers' copies do not ascend.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, lane,
     expires_after_ms, on_expiry, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT id, $2, <<version>>, $4, $5, key, payload, $8::json, coalesce(lane, 0::smallint), $10, $11, due_at,
     CASE WHEN $10 IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 0, <<state>>
 FROM (
-    SELECT unnest($1::uuid[]), unnest($6::text[]), unnest($7::json[]), unnest($9::smallint[]),
-        CASE WHEN (SELECT cardinality($9::smallint[]) = 0 OR pg_current_xact_id() IS NOT NULL) THEN clock_timestamp() END
+    SELECT id, key, payload, lane, CASE WHEN lane IS NULL THEN clock_timestamp()
+        ELSE (SELECT CASE WHEN pg_current_xact_id() IS NOT NULL THEN "public"."outbox_stamp"(cardinality($9::smallint[])) END)
+            + (n - 1) * interval '1 microsecond' END
+    FROM (SELECT unnest($1::uuid[]), unnest($6::text[]), unnest($7::json[]), unnest($9::smallint[]),
+        generate_series(1, cardinality($9::smallint[]))) AS row (id, key, payload, lane, n)
 ) AS row (id, key, payload, lane, due_at);
 
 -- name: existing

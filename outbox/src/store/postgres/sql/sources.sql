@@ -46,7 +46,7 @@ SELECT name, gaps, lost, last_gap, last_gap_at FROM "public"."outbox_sources";
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, expires_after_ms, on_expiry,
     source, source_id, available_at, expires_from, fencing_token, seq)
 SELECT id, topic, version, sealed, share, lane, key, payload::json, headers::json, expires_after_ms, on_expiry,
-    $1, source_id, clock_timestamp(),
+    $1, source_id, CASE WHEN lane > 0 THEN "public"."outbox_stamp"(1) ELSE clock_timestamp() END,
     CASE WHEN expires_after_ms IS NOT NULL THEN least(clock_timestamp(), to_timestamp(expires_from_ms / 1000.0)) END,
     CASE WHEN lane > 0 AND id <> ALL($3::uuid[]) THEN (SELECT gen_random_uuid()) END, 0
 FROM json_to_recordset($2::text::json) AS message (id uuid, topic text, version int, sealed boolean, share smallint, lane smallint,

@@ -1,7 +1,7 @@
 -- name: note
 INSERT INTO "main"."outbox_journal"
-    (id, part, operator, action, topic, subscriber, message, key, filter, count, reason, replaced)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12);
+    (id, part, operator, action, topic, subscriber, message, key, filter, count, reason, replaced, request)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13);
 
 -- name: count
 SELECT ifnull(sum(count), 0) FROM "main"."outbox_journal" WHERE id = ?1;
@@ -10,7 +10,7 @@ SELECT ifnull(sum(count), 0) FROM "main"."outbox_journal" WHERE id = ?1;
 -- A change that took several transactions is stored in parts, and listed as one entry.
 SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.message, j.key, j.filter,
     (SELECT sum(part.count) FROM "main"."outbox_journal" AS part WHERE part.id = j.id), j.reason,
-    CASE WHEN NOT ?7 THEN j.replaced END
+    CASE WHEN NOT ?7 THEN j.replaced END, j.request
 FROM "main"."outbox_journal" AS j
 WHERE j.part = 0 AND (?1 IS NULL OR j.topic IS NULL OR j.topic = ?1 OR (j.topic, j.subscriber) = (?2, ?3))
     AND (?4 IS NULL OR j.message = ?4) AND (?5 IS NULL OR j.id < ?5)

@@ -1,0 +1,16 @@
+-- Adds what `replace` needs in order to wait for the earlier call, and the request that has caused a journal entry. No table is copied,
+-- and every statement can be run again.
+
+SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'outbox_journal' AND column_name = 'request'),
+    'ALTER TABLE `outbox_journal` ADD COLUMN `request` BIGINT',
+    'DO 0');
+PREPARE outbox_step FROM @outbox_step;
+EXECUTE outbox_step;
+
+SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'outbox' AND column_name = 'follows'),
+    'ALTER TABLE `outbox` ADD COLUMN `follows` BINARY(16)',
+    'DO 0');
+PREPARE outbox_step FROM @outbox_step;
+EXECUTE outbox_step;
