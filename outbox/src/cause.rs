@@ -19,13 +19,14 @@ pub(crate) const CORRELATION_ID: &str = "outbox-correlation-id";
 pub(crate) const SOURCE_ID: &str = "outbox-source-id";
 
 /// The message that a handler is handling.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Cause {
     pub(crate) id: String,
     pub(crate) correlation_id: String,
 }
 
 /// The published ids of the messages that a handler was called with.
+#[derive(Clone)]
 enum Handled {
     One(Uuid),
     Batch(Vec<Uuid>),
@@ -50,6 +51,28 @@ pub(crate) fn batch_scope<F: Future>(
     call: F,
 ) -> impl Future<Output = F::Output> {
     HANDLED.scope(Handled::Batch(messages), call)
+}
+
+/// Wraps a function, so that it runs as part of the current handler's call on any thread. Outside a call, it runs as the handler of
+/// `message`. A cause that the function sets ends with it.
+pub(crate) fn carried<T>(message: Uuid, function: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let handled = HANDLED
+        .try_with(Handled::clone)
+        .unwrap_or(Handled::One(message));
+    let is_batch = matches!(handled, Handled::Batch(_));
+    let cause = CURRENT.try_with(|current| {
+        let cause = current.take();
+        current.set(cause.clone());
+        cause
+    });
+    move || {
+        HANDLED.sync_scope(handled, || {
+            if is_batch {
+                return function();
+            }
+            CURRENT.sync_scope(Cell::new(cause.unwrap_or_default()), function)
+        })
+    }
 }
 
 /// Whether the running handler was called with the message that has this published id.

@@ -446,6 +446,18 @@ impl Error {
         }
     }
 
+    /// Whether MySQL has denied a statement, because the role lacks a privilege on a table or a column.
+    pub(crate) fn is_denied(&self) -> bool {
+        match &*self.0 {
+            Kind::Database { source, .. } => crate::store::is_denied(source),
+            Kind::Driver { source, .. } => match source.code() {
+                Some(code) => matches!(code, "1142" | "1143" | "42000"),
+                None => source.to_string().contains("command denied"),
+            },
+            _ => false,
+        }
+    }
+
     /// Whether the server is unreachable or not ready yet, which a starting relay can wait out.
     pub(crate) fn is_down(&self) -> bool {
         match &*self.0 {

@@ -17,7 +17,7 @@ use crate::{
     handler::{lease::Lease, origin::Origin},
     publish::Publication,
     row::headers::{MESSAGE_ID, POSITION},
-    store::{DbTime, Verdict},
+    store::{DbTime, LeaseId, Verdict},
 };
 
 /// One attempt to handle a message, with the message's id, key and headers. Cheap to clone.
@@ -63,7 +63,7 @@ pub(crate) struct Position {
 #[derive(Debug)]
 pub(crate) struct Settles {
     pub(crate) outbox: Outbox,
-    pub(crate) token: Uuid,
+    pub(crate) lease: LeaseId,
     pub(crate) success: Verdict,
     pub(crate) pool_user: PoolUser,
 }

@@ -3,6 +3,7 @@
 mod any_state;
 mod around;
 mod batch;
+mod blocking;
 mod call_item;
 mod delivery;
 mod error;

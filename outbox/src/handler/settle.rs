@@ -13,7 +13,7 @@ use crate::{
     cause::{self, Cause},
     error::{Context as _, Kind},
     publish::{Enlist, Enlisted, EnlistedDatabase, Publishing, answered, guarded::Guarded},
-    store::{self, LeaseId},
+    store,
 };
 
 impl Delivery {
@@ -73,18 +73,14 @@ impl Delivery {
             let parts = &*delivery.0;
             let Some(Settles {
                 outbox,
-                token,
+                lease,
                 success,
                 ..
             }) = &parts.settles
             else {
                 return Ok(());
             };
-            let lease = LeaseId {
-                message: parts.id,
-                token: *token,
-            };
-            let settled = store::settle(outbox.prepared(), &mut on, lease, success);
+            let settled = store::settle(outbox.prepared(), &mut on, *lease, success);
             match answered(outbox, "settling the message", settled).await? {
                 true => {
                     parts.lease.settled_in_tx();
@@ -101,12 +97,9 @@ impl Delivery {
 
     /// Tells the relay what `settle_in` tells it, and returns the lease whose row the simulated transaction deletes.
     #[cfg(test)]
-    pub(crate) fn settle_in_simulation(&self) -> LeaseId {
+    pub(crate) fn settle_in_simulation(&self) -> store::LeaseId {
         self.0.lease.settled_in_tx();
-        LeaseId {
-            message: self.0.id,
-            token: self.0.settles.as_ref().expect("a handler's delivery").token,
-        }
+        self.0.settles.as_ref().expect("a handler's delivery").lease
     }
 
     /// Begins a transaction and settles the message in it, as [`settle_in`](Self::settle_in) does.

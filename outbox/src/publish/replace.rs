@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{Enlist, Enlisted, Publication, Publishing, answered, depth};
 use crate::{
-    Error, Outbox,
+    Error, Outbox, cause,
     error::Kind,
     store::{self, Due, Envelope, Fate, On, Stage},
 };
@@ -16,8 +16,8 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Replacement {
-    /// No undelivered message had the key, so a new message was written. If subscribers still have copies of an earlier message, the
-    /// fan-out of this one supersedes them.
+    /// No undelivered message had the key, so a new message was written. If subscribers still have copies of an earlier message, those
+    /// get no further attempt once this one is due, or at once if you have set its time with [`at`](Publication::at).
     New {
         /// The id of the new message.
         id: Uuid,
@@ -51,7 +51,7 @@ impl Publication<'_> {
     /// Publishes the message in place of the undelivered one of its topic that has this key, as part of the transaction `tx`.
     ///
     /// Use it where only the latest message counts. The earlier message gets no further attempt, but a call that is in flight is not
-    /// interrupted. The key is the message's dedup key, by which you can also [cancel](Outbox::cancel) it, and is limited to 1,024
+    /// interrupted: the new message waits for it. The key is the message's dedup key, by which you can also [cancel](Outbox::cancel) it, and is limited to 1,024
     /// bytes. See [Replace](crate::docs::replacing) and its [limits](crate::docs::message_limits).
     ///
     /// ```no_run
@@ -118,9 +118,14 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
     let outbox = outbox.prepared();
     let id = new.id;
     let mut written = Replacement::New { id };
+    // The message that the new one follows, and whether that is running.
+    let mut follows = None;
     for _ in 0..ROUNDS {
         let published = store::insert(outbox, on.reborrow(), slice::from_ref(&new)).await?;
         let Fate::Duplicate { id: found, .. } = published[0].fate else {
+            if let Some((earlier, is_running)) = follows {
+                store::follow(outbox, &mut on, id, Some(earlier), is_running).await?;
+            }
             return Ok(written);
         };
         let Some(earlier) = store::predecessor(outbox, &mut on, &new, found).await? else {
@@ -133,7 +138,18 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
                 new.topic
             )));
         }
+        let mut copied = earlier.copied;
+        // In a chain of reminders, one subscriber's successor must not cancel the current reminder of the others.
+        if let (Some(message), Due::At(_)) = (copied, new.due)
+            && !cause::is_handled(message)
+            && !store::cancel_copies(outbox, &mut on, &earlier, message).await?
+        {
+            copied = None;
+        }
         if earlier.stage == Stage::Untried {
+            if copied != earlier.copied {
+                store::follow(outbox, &mut on, earlier.id, None, false).await?;
+            }
             if let (Some(expires), Due::In(_)) = (&mut new.expires, new.due) {
                 // The row keeps its due time, from which the expiry counts. The new payload still gets its full time limit.
                 expires.after += earlier.overdue;
@@ -142,7 +158,11 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
             return Ok(Replacement::Replaced { id: earlier.id });
         }
         store::supersede(outbox, &mut on, &earlier).await?;
-        if earlier.stage != Stage::Delivered {
+        follows = match earlier.stage {
+            Stage::Running => Some((earlier.id, true)),
+            _ => copied.map(|message| (message, false)),
+        };
+        if !matches!(earlier.stage, Stage::Stub | Stage::Delivered) {
             written = Replacement::Superseded {
                 id,
                 earlier: earlier.id,

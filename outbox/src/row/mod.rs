@@ -1,5 +1,6 @@
 //! The values that identify a row and say where it waits: topics, routes, lanes, reserved headers and their hashes.
 
+pub(crate) mod copy_id;
 pub(crate) mod digest;
 pub(crate) mod fnv;
 pub(crate) mod headers;

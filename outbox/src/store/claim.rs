@@ -387,6 +387,8 @@ pub(crate) struct Reclaimed {
     pub(crate) dead: Vec<(Uuid, String)>,
     /// Whether a row needs an isolated run but was not claimed, because this relay holds other rows.
     pub(crate) waiting: bool,
+    /// The number of followers that cannot start yet.
+    pub(crate) put_off: usize,
 }
 
 impl From<Vec<Claimed>> for Reclaimed {

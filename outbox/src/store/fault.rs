@@ -239,7 +239,7 @@ impl LostRace {
 }
 
 /// The role lacks a privilege on a table or a column, on MySQL.
-pub(super) fn is_denied(error: &Driver) -> bool {
+pub(crate) fn is_denied(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Mysql(1142 | 1143)))
 }
 
@@ -280,7 +280,10 @@ impl Foreseen {
         let is_missing_table = match &code {
             Code::Sqlite(_) => error.to_string().contains("no such table"),
             Code::Mysql(code) => matches!(code, 1146 | 1054 | 1049),
-            Code::State(code) => matches!(&**code, "42P01" | "3F000" | "42703" | "42S02" | "42S22"),
+            Code::State(code) => matches!(
+                &**code,
+                "42P01" | "3F000" | "42703" | "42883" | "42S02" | "42S22"
+            ),
         };
         Self {
             is_retryable: code.is_retryable(),
@@ -300,7 +303,7 @@ pub(crate) fn is_forbidden(error: &Error) -> bool {
     matches!(error.kind(), Kind::Database { source, .. } if lacks_privilege(source))
 }
 
-/// The table, its schema or one of its columns does not exist.
+/// The table, its schema, one of its columns or one of its functions does not exist.
 pub(crate) fn is_missing_table(error: &Driver) -> bool {
     match (Code::of(error), error) {
         (Some(Code::Sqlite(_)), Driver::Database(error)) => {
@@ -309,7 +312,7 @@ pub(crate) fn is_missing_table(error: &Driver) -> bool {
         }
         (Some(Code::Mysql(code)), _) => matches!(code, 1146 | 1054 | 1049),
         (Some(Code::State(code)), Driver::Database(error)) => {
-            matches!(&*code, "42P01" | "3F000" | "42703") && !in_a_function(&**error)
+            matches!(&*code, "42P01" | "3F000" | "42703" | "42883") && !in_a_function(&**error)
         }
         _ => false,
     }

@@ -404,6 +404,8 @@ pub(crate) struct OrderedRow {
     pub(crate) token: Uuid,
     /// The claim's snapshot, if it scanned its lanes from their watermarks.
     pub(crate) snapshot: Option<Snapshot>,
+    /// The claim has left due rows behind this one, although it may not have reached a limit.
+    pub(crate) ends_early: bool,
     pub(crate) row: Claimed,
 }
 
@@ -422,6 +424,7 @@ impl OrderedRow {
                 seq: row.maybe_big(Claimed::NOW + 4)?.unwrap_or_default(),
                 token: token(n)?,
                 snapshot: None,
+                ends_early: false,
                 row: Claimed::of(row, row.time(Claimed::NOW)?)?,
             })
         });

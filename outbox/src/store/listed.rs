@@ -1,4 +1,5 @@
-//! Claims by a list of ids. They find the row that makes the database reject a claim, and the newest rows for a trial.
+//! Claims by a list of ids. They find the row that makes the database reject a claim, the newest rows for a trial, and a row that
+//! stays locked.
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -17,6 +18,20 @@ pub(crate) enum Listing {
     NewestUntried,
 }
 
+/// The kind of row for whose lock a relay waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Awaited {
+    Due,
+    /// A message that waits for the call of the one that it has superseded.
+    Follower,
+    /// A message that waits for its fan-out.
+    #[cfg_attr(
+        not(any(feature = "mysql", feature = "postgres")),
+        allow(dead_code, reason = "SQLite has no row locks")
+    )]
+    Published,
+}
+
 /// The operations with which a relay chooses the rows of a claim itself.
 #[async_trait]
 pub(crate) trait ListedClaims {
@@ -32,4 +47,15 @@ pub(crate) trait ListedClaims {
         retry: &Retry,
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error>;
+
+    /// Waits for the lock on the route's oldest row, and claims that row. Only stores with [row locks](super::Store::has_row_locks)
+    /// implement this.
+    async fn claim_locked(
+        &mut self,
+        _claim: &Claim,
+        _awaited: Awaited,
+        _retry: &Retry,
+    ) -> Result<Reclaimed, sqlx::Error> {
+        Ok(Reclaimed::default())
+    }
 }

@@ -123,8 +123,9 @@ pub(crate) use self::{
     amend::{Amended, Amendment, Target, amend},
     announcement::{Announcement, Written},
     by_text::{
-        ASKING_THE_INBOX, Handled, Stage, VERSION_MARK, advance, handled, is_free, keep_result,
-        predecessor, receive, replace, settle, stored_spellings, supersede, verify_on_sqlite,
+        ASKING_THE_INBOX, Handled, Stage, VERSION_MARK, advance, cancel_copies, follow, handled,
+        is_free, keep_result, predecessor, receive, replace, settle, stored_spellings, supersede,
+        verify_on_sqlite,
     },
     catalog::{
         AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,
@@ -135,7 +136,7 @@ pub(crate) use self::{
     driver::{Foreign, Open},
     fault::is_forbidden,
     fault::{
-        Fault, Foreseen, fault, is_bad_value, is_connection, is_down, is_missing_table,
+        Fault, Foreseen, fault, is_bad_value, is_connection, is_denied, is_down, is_missing_table,
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
         is_unknown_savepoint, may_lack_temporary_folder, mixes_collations,
     },
@@ -144,7 +145,7 @@ pub(crate) use self::{
         BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
         OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
     },
-    listed::{ListedClaims, Listing},
+    listed::{Awaited, ListedClaims, Listing},
     migrate::{Version, check_format, check_history, check_stopped, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
     pool::{Handle, connect_briefly},
@@ -265,6 +266,11 @@ pub(crate) trait Store: Send + Sync {
     /// Whether a relay's tasks should share their connections, because each one takes resources of a server.
     fn has_scarce_connections(&self) -> bool {
         true
+    }
+
+    /// Whether another transaction can keep a single row from being claimed.
+    fn has_row_locks(&self) -> bool {
+        false
     }
 
     /// Whether a relay claims faster from a backlog with two sessions than with one.

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Depth, Foreign, Prepared, row::Columns, time::micros};
+use super::{Depth, Dialect, Foreign, Prepared, row::Columns, time::micros};
 use crate::{
     Error, error::Kind, expiry::Expires, lifecycle::MessageState, meter, row::route::Variant,
 };
@@ -68,15 +68,13 @@ pub(crate) struct Envelope {
     pub(crate) fresh: bool,
 }
 
-/// The statements `replace` and `holders` have the same number. Stored rows have counts of up to 100 in that column.
-const REPLACES: i32 = 1_000;
+/// Several statements have the same number. Stored rows have counts of up to 100 in that column.
+pub(super) const REPLACES: i32 = 1_000;
 
 impl Envelope {
     /// The values of the columns `expires_after_ms`, `on_expiry` and `late_replacements`.
     ///
-    /// The last one marks a dedup key that is freed with the delivery, and that a subscriber's new copy takes from an earlier one. It is 0
-    /// for a period of zero, and [`REPLACES`] for `replace`, whose copy also supersedes the earlier one. A `dedup_window_ms` of 0 would not do:
-    /// relays of 0.1 remember such a row until their next purge, whereas they delete these rows, and skip no subscriber.
+    /// The last one marks a dedup key that is freed with the delivery. It is 0 for a period of zero, and [`REPLACES`] for `replace`.
     pub(super) fn options(&self) -> (Option<i64>, Option<&'static str>, Option<i32>) {
         let ends_with_delivery = self.dedup_key.is_some() && self.dedup_window_ms.is_none();
         (
@@ -87,7 +85,7 @@ impl Envelope {
     }
 
     /// Whether the message has a dedup key with a positive period. It is then also a duplicate if subscribers' copies *hold* the key:
-    /// every subscriber has one that is not dead. Otherwise the fan-out decides for each subscriber.
+    /// every subscriber has one that is not dead. Only version 0.2 and plain SQL put such keys on copies.
     pub(super) fn has_period(&self) -> bool {
         self.dedup_key.is_some() && self.dedup_window_ms.is_some()
     }
@@ -168,7 +166,7 @@ pub enum Fate {
     Duplicate {
         /// The id of the existing message.
         id: Uuid,
-        /// The state of the existing message.
+        /// The state of the existing message. If it has a dedup key with a period, it is `Delivered` once subscribers have their copies.
         state: MessageState,
     },
 }
@@ -197,6 +195,8 @@ pub(crate) async fn insert(
 /// The database-specific part of publishing.
 #[async_trait]
 pub(super) trait Writer: Send {
+    fn transaction(&mut self) -> (&Prepared, On<'_>);
+
     /// Upper limit on the bytes of text in one statement. `_all` is the total size of the envelopes.
     async fn chunk_bytes(&mut self, _all: usize) -> Result<usize, Error> {
         Ok(CHUNK_BYTES)
@@ -231,6 +231,8 @@ pub(super) struct Existing {
     pub(super) topic: String,
     pub(super) dedup_key: Option<String>,
     pub(super) state: MessageState,
+    /// The row is a subscriber's copy that was found without a lock, so no row may have the id.
+    pub(super) is_only_seen: bool,
 }
 
 impl Existing {
@@ -242,6 +244,7 @@ impl Existing {
                 topic: row.text(1)?,
                 dedup_key: row.whole_text(2)?.unwrap_or_default(),
                 state: MessageState::parse(&row.text(3)?).unwrap_or(MessageState::Pending),
+                is_only_seen: false,
             })
         });
         existing.collect()
@@ -312,7 +315,15 @@ async fn insert_chunk(
     let rows = |indexes: &[usize]| indexes.iter().map(|&n| &chunk[n]).collect::<Vec<_>>();
     while !open.is_empty() {
         let before = open.len();
-        let taken = writer.taken_keys(&rows(&open)).await?;
+        let mut taken = writer.taken_keys(&rows(&open)).await?;
+        if writer.transaction().1.dialect() != Dialect::Mysql {
+            // These messages could not be inserted afterwards without changing their key's order.
+            let leading = leading_in_order(chunk, &open, |_| true);
+            if !leading.is_empty() {
+                taken = writer.existing(&rows(&leading)).await?;
+            }
+        }
+        free_ended(writer, &mut taken, &rows(&open)).await?;
         mark_duplicates(&taken, chunk, &mut open, &mut fates);
         let first = first_occurrences(chunk, &open);
         let has_repeats = first.len() < open.len();
@@ -331,7 +342,10 @@ async fn insert_chunk(
             mark_duplicates(&taken, chunk, &mut open, &mut fates);
         }
         if !open.is_empty() {
-            let existing = writer.existing(&rows(&open)).await?;
+            let mut existing = writer.existing(&rows(&open)).await?;
+            let overtaken = leading_in_order(chunk, &open, |n| fates.get(&n) == Some(&Fate::New));
+            let movable = Vec::from_iter(open.iter().copied().filter(|n| !overtaken.contains(n)));
+            free_ended(writer, &mut existing, &rows(&movable)).await?;
             mark_duplicates(&existing, chunk, &mut open, &mut fates);
         }
         // A conflicting row may be deleted before the lookup finds it. Try again, but only a limited number of times.
@@ -349,6 +363,60 @@ async fn insert_chunk(
         fate: fates.remove(&n).unwrap_or(Fate::New),
     }));
     Ok(())
+}
+
+/// Frees the dedup keys of these envelopes if their period has ended, and removes the rows that had them from `existing`.
+async fn free_ended(
+    writer: &mut dyn Writer,
+    existing: &mut Vec<Existing>,
+    envelopes: &[&Envelope],
+) -> Result<(), Error> {
+    let (outbox, mut on) = writer.transaction();
+    // A reader of the table's changes expects no updates.
+    if existing.is_empty() || outbox.settings().captured {
+        return Ok(());
+    }
+    // `replace` has to see the row, which may be a stub. A chosen id may be taken by the same row.
+    let keyed = envelopes.iter().filter(|envelope| !envelope.replaces);
+    let keys: HashMap<_, _> = keyed
+        .filter_map(|envelope| {
+            Some((
+                (envelope.topic, envelope.dedup_key.as_deref()?),
+                envelope.id,
+            ))
+        })
+        .collect();
+    let delivered = existing.iter().filter(|row| {
+        let wanted_by = row
+            .dedup_key
+            .as_deref()
+            .and_then(|key| keys.get(&(&*row.topic, key)));
+        row.state == MessageState::Delivered
+            && !row.is_only_seen
+            && wanted_by.is_some_and(|id| *id != row.id)
+    });
+    let delivered = Vec::from_iter(delivered);
+    if !delivered.is_empty() {
+        let freed = super::by_text::free_ended(outbox, &mut on, &delivered).await?;
+        existing.retain(|row| !freed.contains(&row.id));
+    }
+    Ok(())
+}
+
+/// Returns those of the `open` envelopes that have a dedup key, and come before an ordered envelope of their key that `counts`.
+fn leading_in_order(
+    chunk: &[Envelope],
+    open: &[usize],
+    counts: impl Fn(usize) -> bool,
+) -> Vec<usize> {
+    let ordered = chunk.iter().enumerate();
+    let ordered = ordered.filter(|(n, envelope)| envelope.lane > 0 && counts(*n));
+    let last: HashMap<_, _> = ordered.map(|(n, envelope)| (&envelope.key, n)).collect();
+    let leads = |n: &usize| {
+        let envelope = &chunk[*n];
+        envelope.lane > 0 && envelope.dedup_key.is_some() && last.get(&envelope.key) > Some(n)
+    };
+    open.iter().copied().filter(leads).collect()
 }
 
 /// Leaves out the envelopes that repeat the id or the dedup key of an earlier one, so that no INSERT runs into its own rows.

@@ -4,11 +4,13 @@
 //! afterwards. Relays find the rows with `unsettled > 0` and an expired lease through an index of their own. `Retry::reclaim` decides whether
 //! such a row runs normally, runs alone in case it has crashed the process (an isolated run), or becomes a dead letter. A release restores
 //! `attempts` and `unsettled` to their values before the claim.
+//!
+//! The reclaim also starts the followers of `admin/followers.rs`, which are the only such rows without an attempt.
 
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claimed, Reclaimed, claim::BytesLeft, row::Columns};
+use super::{Claimed, Executor, Reclaimed, claim::BytesLeft, row::Columns};
 use crate::lifecycle::{Reclaim, Retry};
 
 /// A database's statements for expired rows, inside one transaction.
@@ -16,6 +18,9 @@ use crate::lifecycle::{Reclaim, Retry};
 pub(super) trait ExpiredRows: Send {
     /// Locks expired rows, in the order in which their leases expired.
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error>;
+
+    /// The transaction, if the store has followers.
+    fn executor(&mut self) -> Option<Executor<'_>>;
 
     /// Claims these rows. Leaves `unsettled_before` at zero.
     async fn run(&mut self, runs: &[Run]) -> Result<Vec<Claimed>, sqlx::Error>;
@@ -67,8 +72,26 @@ pub(super) async fn reclaim(
     retry: &Retry,
     alone: bool,
 ) -> Result<Reclaimed, sqlx::Error> {
-    let plan = Plan::of(&rows.lock().await?, retry, alone);
+    let mut expired = rows.lock().await?;
+    let untried = expired.iter().filter(|row| row.attempts == 0);
+    let untried: Vec<_> = untried.map(|row| row.id).collect();
+    let mut put_off = 0;
+    if !untried.is_empty()
+        && let Some(mut tx) = rows.executor()
+    {
+        let followers = tx.sort_followers(&untried).await?;
+        expired.retain(|row| !followers.put_off.contains(&row.id));
+        put_off = followers.put_off.len();
+        for row in &mut expired {
+            if followers.ready.contains(&row.id) {
+                // No claim of the row has crashed.
+                row.unsettled = 0;
+            }
+        }
+    }
+    let plan = Plan::of(&expired, retry, alone);
     let mut reclaimed = Reclaimed {
+        put_off,
         alone: plan.alone,
         waiting: plan.waiting,
         ..Reclaimed::default()

@@ -67,6 +67,12 @@ pub(crate) struct FanOut {
     /// picks them up, but they count toward the result of this one.
     pub(crate) expired: bool,
     pub(crate) own: OwnSubscribers,
+    /// Whether to wait for the lock on the oldest message first.
+    #[cfg_attr(
+        not(any(feature = "mysql", feature = "postgres")),
+        expect(dead_code, reason = "SQLite has no row locks")
+    )]
+    pub(crate) waits: bool,
     /// Messages to skip.
     pub(crate) except: Vec<Uuid>,
     /// Set to the messages that the fan-out started on. If it fails, one of them may be the cause.

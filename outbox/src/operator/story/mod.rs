@@ -144,7 +144,9 @@ impl Outbox {
         let store = store::reach(self.prepared(), pool)?;
         let admin = store.admin();
         let mut row = admin.message(&Target::Id(id)).await.context(OPENING)?;
-        if row.as_ref().is_none_or(|row| row.message_id == Some(id))
+        if row
+            .as_ref()
+            .is_none_or(|row| row.fanned_out_as() == Some(id))
             && let Some(story) = story(&*store, &Target::Id(id)).await?
         {
             let copy = admin.message(&Target::Id(story.id)).await;
@@ -201,7 +203,7 @@ async fn with_copies(
 ) -> Result<Option<Story>, Error> {
     let (own, message_id) = match (admin.message(target).await.context(READING)?, target) {
         (Some(row), _) => {
-            let message_id = row.message_id;
+            let message_id = row.fanned_out_as();
             (Some(Story::of_row(row, around).await?), message_id)
         }
         (None, Target::Id(id)) => match admin.discarded_message(*id).await.context(READING)? {
@@ -232,11 +234,20 @@ async fn with_copies(
     let most_urgent = copies
         .iter()
         .min_by_key(|copy| (copy.rank(), copy.id != message_id));
+    // The copies of a stub do not have its key.
+    let dedup_key = match target {
+        Target::Id(_) => own.as_ref().and_then(|own| own.dedup_key.clone()),
+        Target::DedupKey { key, .. } => Some(key.clone()),
+    };
     let story = match names_one_copy {
         true => own,
         false => most_urgent.cloned().or(own),
     };
-    Ok(story.map(|story| Story { copies, ..story }))
+    Ok(story.map(|story| Story {
+        copies,
+        dedup_key: dedup_key.or(story.dedup_key),
+        ..story
+    }))
 }
 
 impl Story {

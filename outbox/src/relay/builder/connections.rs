@@ -14,6 +14,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// `build` fails if the limit is below the minimum.
     ///
     /// Each source has one further connection, and so, for a moment, does a relay that [replaces](Self::max_connection_age) an old one.
+    /// Above the minimum, so does a relay that waits for a message which other transactions keep locked.
     /// The limit does not apply to SQLite or to [many outboxes](crate::docs::many_outboxes).
     pub fn max_connections(mut self, connections: usize) -> Self {
         self.config.max_connections = connections;

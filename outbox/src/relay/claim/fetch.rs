@@ -21,7 +21,7 @@ use crate::{
         status::counts::add,
         task::polling::Step,
     },
-    store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
+    store::{Awaited, Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };
 
 /// A relay leaves rows up to this age to the relay on shift.
@@ -45,6 +45,7 @@ impl Claimer<'_> {
                 probed.extend(self.run.setup.subscribed.published());
             }
         }
+        let is_full_scan = self.watermarks.are_reset();
         let mut watermarks = self.watermarks.all()[..routes.len()].to_vec();
         watermarks.resize(probed.len(), Watermark::default());
         let began = Instant::now();
@@ -93,6 +94,9 @@ impl Claimer<'_> {
         }
         self.forget_refused(&probe);
         self.backlogs.probed(&probe);
+        if is_full_scan {
+            self.look_for_locked(&probe);
+        }
         if self.run.mode == Mode::Serve && !self.follows_crash(&probe) {
             self.leave_to_peers(&mut probe);
             let due = probe.due.len();
@@ -202,6 +206,9 @@ impl Claimer<'_> {
         if claim.is_unprobed && is_missing && !claim.gives_way {
             self.watermarks.request_reset();
         }
+        if !full && !claim.gives_way {
+            self.locked_rows.emptied((route, Awaited::Due));
+        }
         if full || is_missing {
             self.unprobed.require_probe();
         }
@@ -232,7 +239,7 @@ impl Claimer<'_> {
         claimed
     }
 
-    /// Reclaims rows whose leases have expired, and returns how many it reclaimed or dead-lettered.
+    /// Reclaims rows whose leases have expired, and returns how many it reclaimed, dead-lettered or put off.
     pub(super) async fn reclaim(
         &mut self,
         route: usize,
@@ -249,6 +256,9 @@ impl Claimer<'_> {
         let reclaimed = with_session!(self.connection, "reclaiming expired messages", |session| {
             session.reclaim(&claim, &retry, alone)
         })?;
+        if !claim.is_filled_by(&reclaimed.rows) {
+            self.locked_rows.emptied((route, Awaited::Follower));
+        }
         Ok(self.accept(route, reclaimed, inputs.prefetch, &claim, sent))
     }
 
@@ -294,6 +304,7 @@ impl Claimer<'_> {
             alone,
             dead,
             waiting,
+            put_off,
         } = reclaimed;
         for (id, reason) in &dead {
             let topic = self.run.setup.served[route].display_name;
@@ -309,7 +320,7 @@ impl Claimer<'_> {
         } else if waiting {
             self.admission.permits.found_suspect(Claimant::Unordered);
         }
-        started + dead.len()
+        started + dead.len() + put_off
     }
 
     fn start(

@@ -7,10 +7,12 @@
 //! * `together` claims from several quiet routes in one statement, and `parallel` from a large backlog on two connections.
 //! * `paused` and `held_back` track the routes that are paused, or whose handlers are at their limits.
 //! * `newest` claims the newest message for a trial during an outage.
+//! * `locked` waits for a row that other transactions keep locked.
 //! * `one_by_one` finds the row that makes a claim fail.
 
 mod fetch;
 mod held_back;
+mod locked;
 mod newest;
 mod one_by_one;
 mod parallel;
@@ -21,7 +23,7 @@ mod unprobed;
 
 use std::{collections::HashSet, ops::ControlFlow, sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{sync::mpsc, time::Instant};
 
 use self::{
     held_back::freed, one_by_one::Refused, paused::PausedRoutes, start::Starter, unprobed::Unprobed,
@@ -36,6 +38,7 @@ use super::{
         claim_size::{CLAIM_BATCH, HandlerLoad, RouteClaim},
         cooldown::{Cooldown, claim_cooldown},
         isolation::{Claimant, Request},
+        locked_rows::LockedRows,
         round_robin::{Found, Round},
         speed::TARGET_BUFFER,
         watermarks::Watermarks,
@@ -49,11 +52,14 @@ use super::{
 };
 use crate::{
     Error,
-    store::{DbTime, Fault},
+    store::{Awaited, DbTime, Fault},
 };
 
 /// A full relay sends no probe. After this time, it assumes that the batches or prefetched rows of one handler hang.
 const LONGEST_FULL: Duration = Duration::from_secs(1);
+
+/// How many routes can queue to wait for their locked rows.
+const LOCKED_ROUTES: usize = 16;
 
 /// Claims until the relay is stopped. In a drain, returns when nothing is left to claim.
 pub(super) async fn run(
@@ -72,6 +78,7 @@ pub(super) async fn run(
         return Ok(());
     }
     let starter = Starter::new(wake, admission, deliveries);
+    let (to_wait_for, locked_routes) = mpsc::channel(LOCKED_ROUTES);
     let mut claimer = Claimer {
         run,
         admission,
@@ -95,11 +102,17 @@ pub(super) async fn run(
         paused: PausedRoutes::default(),
         held_back: Vec::new(),
         refused: Refused::default(),
+        locked_rows: LockedRows::default(),
+        to_wait_for,
     };
-    let result = polling::poll(run, &mut claimer, &run.stop).await;
-    claimer.connection.close().await;
-
-    result
+    let claims = async move {
+        let result = polling::poll(run, &mut claimer, &run.stop).await;
+        claimer.connection.close().await;
+        drop(claimer);
+        result
+    };
+    let waits = Box::pin(locked::claim_each(run, admission, &starter, locked_routes));
+    tokio::join!(biased; claims, waits).0
 }
 
 struct Claimer<'a> {
@@ -135,6 +148,8 @@ struct Claimer<'a> {
     held_back: Vec<usize>,
     /// Rows that the database refuses to let the relay claim.
     refused: Refused,
+    locked_rows: LockedRows<(usize, Awaited)>,
+    to_wait_for: mpsc::Sender<(usize, Awaited)>,
 }
 
 impl Poller for Claimer<'_> {

@@ -20,8 +20,7 @@ use crate::{
         setup::{Setup, served::Served},
         state::{in_flight::Ticket, lanes::LaneSlot, places::Place},
     },
-    row::headers::EXPIRES_AT,
-    row::lane::LaneKey,
+    row::{copy_id::delivery_id, headers::EXPIRES_AT, lane::LaneKey},
     store::{AttemptEnd, Claimed, CommitReport, LeaseId, Settlement, Verdict},
 };
 
@@ -275,9 +274,10 @@ impl Leased {
         let setup = &self.deliveries.run.setup;
         let row = &mut self.row;
         let served = &setup.served[self.route];
+        let id = delivery_id(row.id, row.message_id);
         Delivery::new(DeliveryParts {
-            id: row.id,
-            message_id: row.message_id.filter(|id| *id != row.id),
+            id,
+            message_id: row.message_id.filter(|message| *message != id),
             source_id: headers.remove(SOURCE_ID),
             topic: served.topic,
             key: row.key.take(),
@@ -294,7 +294,7 @@ impl Leased {
             origin: setup.origin(),
             settles: is_handler.then(|| Settles {
                 outbox: setup.outbox.clone(),
-                token: self.ticket.lease.token,
+                lease: self.ticket.lease,
                 success,
                 pool_user: PoolUser {
                     demand: Arc::clone(&setup.pool_demand),

@@ -3,7 +3,9 @@
 //! Any relay that serves one subscriber fans out for all of them, so that no service depends on another service's relay running.
 //!
 //! Each named subscriber gets a new row, whose id is derived from the message's id and the name. A repeated fan-out therefore creates no
-//! second copy. The published row itself goes to the unnamed handler, or is deleted.
+//! second copy. The published row itself goes to the unnamed handler, or is deleted, unless it has to keep a dedup key.
+
+mod locked;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,14 +14,17 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
     Mode,
     connection::{Connection, until_stopped, with_session, within},
-    scheduler::watermarks::Watermarks,
+    scheduler::{locked_rows::LockedRows, watermarks::Watermarks},
     setup::Setup,
     state::{activity::Task, context::RunContext, peers::Peers, wake::Wake},
     status::health::Operation,
@@ -46,10 +51,20 @@ pub(super) async fn run(run: &RunContext, peers: &Peers, wake: &Wake, done: &Can
         run.activity.busy(Task::FanningOut);
     }
     let mut task = FanningOut::new(run, peers, wake, changes);
-    let polled = polling::poll(run, &mut task, done);
-    let _ = until_stopped(done, polled).await;
-    task.connection.close().await;
+    let (to_wait_for, locked_routes) = mpsc::channel(LOCKED_ROUTES);
+    task.to_wait_for = run.setup.store.has_row_locks().then_some(to_wait_for);
+    let fan_outs = async move {
+        let polled = polling::poll(run, &mut task, done);
+        let _ = until_stopped(done, polled).await;
+        task.connection.close().await;
+        drop(task);
+    };
+    let waits = Box::pin(locked::fan_out_each(run, wake, locked_routes, done));
+    tokio::join!(biased; fan_outs, waits);
 }
+
+/// How many routes can queue to wait for their locked rows.
+const LOCKED_ROUTES: usize = 16;
 
 /// How long all ordered topics may wait for a connection of the application's pool.
 const POOL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -138,6 +153,8 @@ struct FanningOut<'r> {
     announced: BTreeSet<usize>,
     /// When to probe after such steps, which miss rows behind the watermarks.
     probe_at: Option<Instant>,
+    locked_rows: LockedRows<Route>,
+    to_wait_for: Option<mpsc::Sender<Route>>,
 }
 
 impl Poller for FanningOut<'_> {
@@ -224,6 +241,8 @@ impl<'r> FanningOut<'r> {
             probed_at: Instant::now(),
             announced: BTreeSet::new(),
             probe_at: None,
+            locked_rows: LockedRows::default(),
+            to_wait_for: None,
         }
     }
 
@@ -274,6 +293,9 @@ impl<'r> FanningOut<'r> {
             let probe = with_session!(self.connection, "looking for new messages", |session| {
                 session.probe_published(routes, marks)
             })?;
+            if self.watermarks.are_reset() {
+                self.look_for_locked(&probe);
+            }
             self.watermarks.probed(&probe, began.elapsed(), false);
             let expired: BTreeSet<_> = probe.expired().collect();
             let due = probe.due.iter().map(|(route, _)| *route);
@@ -338,6 +360,7 @@ impl<'r> FanningOut<'r> {
             watermark: self.watermarks.of(route),
             limit: self.limit,
             expired,
+            waits: false,
             own: self.run.own_subscribers(self.routes[route].queue.topic),
             except: self.refused.iter().map(|(id, _)| *id).collect(),
             found: Vec::new(),
@@ -349,6 +372,9 @@ impl<'r> FanningOut<'r> {
         self.run.registration.fanned_out(&fan_out.own);
         let error = match fanned_out {
             Ok(messages) => {
+                if messages < u64::from(fan_out.limit) {
+                    self.locked_rows.emptied(fan_out.route);
+                }
                 self.limit = (self.limit * 2).min(MOST);
                 return Ok(messages);
             }

@@ -165,6 +165,10 @@ impl Isolation {
         Some(is_exclusive)
     }
 
+    pub(crate) fn is_claiming_exclusively(&self) -> bool {
+        self.phase == Phase::ExclusiveClaim
+    }
+
     pub(crate) fn claim_ended(&mut self) {
         self.claims -= 1;
         if self.phase == Phase::ExclusiveClaim {

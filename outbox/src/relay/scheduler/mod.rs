@@ -19,6 +19,7 @@ pub(super) mod lane_claim_size;
 pub(super) mod lane_prefetch;
 pub(super) mod lane_quota;
 pub(super) mod limits;
+pub(super) mod locked_rows;
 pub(super) mod memory;
 pub(super) mod merge_depth;
 pub(super) mod progress;

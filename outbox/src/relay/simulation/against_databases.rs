@@ -137,6 +137,7 @@ impl Script {
                     "a claim listed the subscribers' messages"
                 );
                 let mut next = FanOut {
+                    waits: false,
                     route,
                     watermark,
                     limit: claim.limit,

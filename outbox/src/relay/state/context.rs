@@ -1,6 +1,9 @@
 //! What every task of a run needs: the settings, the connections and the stop signal.
 
-use std::sync::{Arc, Mutex, atomic::Ordering};
+use std::{
+    sync::{Arc, Mutex, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -10,7 +13,7 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, SharedSessions},
+        connection::{Connection, SharedSessions, with_short_lock_wait},
         setup::{Setup, served::Served},
         status::{counts::Counters, health::Running},
         support::locked,
@@ -63,6 +66,24 @@ impl RunContext {
     /// A connection for one of the run's tasks.
     pub(crate) fn connection(&self, limits: impl Into<Limits>) -> Connection {
         self.setup.connection(limits).sharing(self.sessions.clone())
+    }
+
+    /// A connection on which to wait for a [locked row](crate::relay::scheduler::locked_rows). If the relay may open no further one,
+    /// the wait is short, because the other tasks wait behind it.
+    pub(crate) fn connection_for_waiting(&self) -> Connection {
+        const LOCK_WAIT: Duration = Duration::from_secs(1);
+        let timeout = self.setup.config.store_timeout;
+        if self
+            .sessions
+            .as_ref()
+            .is_some_and(|shared| !shared.has_spares())
+        {
+            return self.connection(with_short_lock_wait(timeout));
+        }
+        self.setup.connection(Limits {
+            lock: LOCK_WAIT.min(timeout / 2),
+            ..timeout.into()
+        })
     }
 
     /// Records that a claim returned this many rows. After a large claim, the next one should overlap with the settle.

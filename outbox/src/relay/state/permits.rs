@@ -119,6 +119,16 @@ impl ClaimPermits {
         })
     }
 
+    /// Asks for permission to claim due rows beside the task's own claims. It waits only for an exclusive claim that is under way.
+    pub(crate) async fn after_exclusive_claim(&self, task: Claimant) -> Option<Permit<'_>> {
+        while let changed = self.shared.changed.notified()
+            && self.isolation().is_claiming_exclusively()
+        {
+            changed.await;
+        }
+        self.ask(task, Request::Due)
+    }
+
     /// Records that an exclusive claim has put a row in flight for its isolated run.
     pub(crate) fn isolated_run_started(&self) {
         self.in_flight.mark_isolated();

@@ -189,6 +189,7 @@ fn start(run: &Run, receiver: Receiver, stored: &StoredRow, row: Claimed, token:
     };
     let variant = stored.message.route.variant;
     let row = OrderedRow {
+        ends_early: false,
         version: variant.number(),
         // The row runs alone anyway, so its lost attempts need not count as crashes.
         failed: row.attempts,

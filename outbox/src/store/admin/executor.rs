@@ -8,7 +8,7 @@ use tokio::sync::MutexGuard;
 use super::statement::{Sql, Statement};
 #[cfg(feature = "mysql")]
 use crate::store::lent::Lent;
-use crate::store::{Dialect, On, Prepared, row::Row};
+use crate::store::{Dialect, On, Prepared, retry::GIVE_WAY, row::Row};
 
 /// What an operation needs from its connection. A database may provide more, such as a transaction for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +51,7 @@ pub(crate) struct Executor<'c> {
     pub(super) outbox: Prepared,
     pub(super) dialect: Dialect,
     connection: Connection<'c>,
+    gives_way: bool,
 }
 
 impl<'c> Executor<'c> {
@@ -59,7 +60,14 @@ impl<'c> Executor<'c> {
             outbox: outbox.clone(),
             dialect: connection.on().dialect(),
             connection,
+            gives_way: false,
         }
+    }
+
+    /// Sets whether the statements that change rows [give way](crate::store::retry) to other transactions.
+    pub(in crate::store) fn giving_way(self, gives_way: bool) -> Self {
+        let gives_way = gives_way && self.dialect == Dialect::Mysql;
+        Self { gives_way, ..self }
     }
 
     /// Runs statements on the caller's connection. This executor does not have to be ended.
@@ -84,7 +92,10 @@ impl<'c> Executor<'c> {
 
     /// Returns the number of rows that the statement changed.
     pub(super) async fn change(&mut self, statement: Statement) -> Result<u64, sqlx::Error> {
-        let sql = statement.render(&self.outbox, self.dialect);
+        let mut sql = statement.render(&self.outbox, self.dialect);
+        if self.gives_way {
+            sql.text.insert_str(0, GIVE_WAY);
+        }
         Ok(self.run(sql).await?.1)
     }
 

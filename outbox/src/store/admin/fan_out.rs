@@ -7,11 +7,13 @@ use uuid::Uuid;
 
 use super::{
     Executor,
+    copy_keys::Share,
     statement::{File, Statement, Value, sql_file},
     subscriptions::Subscribed,
 };
 use crate::{
     row::{
+        copy_id::id_of_copy,
         fnv::hash_64,
         lane::LaneKey,
         route::{Route, UNNAMED, Variant, lane_column},
@@ -29,12 +31,15 @@ struct NewRow<'a> {
     original: Uuid,
     id: Uuid,
     subscriber: &'a str,
+    /// Whether the row gets the original's dedup key and window.
+    has_key: bool,
 }
 
 impl Executor<'_> {
     /// Gives each named subscriber a copy of these messages. The original rows move to the unnamed handler if it is subscribed, and
-    /// are deleted otherwise. Returns `None`, and leaves the messages waiting, if the topic has no subscribers, or has lost
-    /// some in a restore. Otherwise returns the number of messages, without those that have to wait for a [locked copy](super::holders).
+    /// are deleted otherwise, unless they [stay as stubs](super::copy_keys). Returns `None`, and leaves the messages waiting, if the topic
+    /// has no subscribers, or has lost some in a restore. Otherwise returns the number of messages, without those that have to wait for a
+    /// locked copy.
     pub(in crate::store) async fn fan_out(
         &mut self,
         route: Route<&str>,
@@ -77,26 +82,24 @@ impl Executor<'_> {
         let Some(as_of) = subscribers.iter().map(|listed| listed.since).max() else {
             return Ok(None);
         };
-        let mut ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
         let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
-        let mut keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
-        let freed = self.free_dedup_keys(&keyed, is_ordered).await?;
-        for ids in [&mut ids, &mut keyed] {
-            ids.retain(|id| !freed.deferred.contains(id));
-        }
-        if ids.is_empty() {
-            return Ok(Some(0));
-        }
+        let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
+        let keys = self.keys_of(&keyed, is_ordered).await?;
+        let mut ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
+        ids.retain(|id| !keys.is_deferred(*id));
 
         let count = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);
         let mut copies = Vec::new();
         for Subscribed { name, .. } in &subscribers {
-            if !name.is_empty() {
-                let name_hash = hash_64(name);
-                copies.extend(ids.iter().map(|id| NewRow {
-                    original: *id,
-                    id: id_of_copy(*id, name_hash),
-                    subscriber: name,
+            let subscriber = if name.is_empty() { UNNAMED } else { name };
+            let name_hash = hash_64(subscriber);
+            for &id in ids.iter().filter(|id| !name.is_empty() || keys.stays(**id)) {
+                let share = keys.share(id, subscriber);
+                copies.extend((share != Share::Nothing).then(|| NewRow {
+                    original: id,
+                    id: id_of_copy(id, name_hash),
+                    subscriber,
+                    has_key: share == Share::WithKey,
                 }));
             }
         }
@@ -105,20 +108,33 @@ impl Executor<'_> {
             self.change(copy).await?;
         }
 
-        // Each original is changed by one of the statements below, so they also wake the relays for the copies.
-        if subscribers.iter().any(|listed| listed.name.is_empty()) {
-            if !keyed.is_empty() {
-                let repeated = SQL.statement("drop_repeated").bind(&*keyed);
-                self.change(repeated.announcing(announcement)).await?;
+        let has_unnamed = subscribers.iter().any(|listed| listed.name.is_empty());
+        let [mut stubs, mut keyless, mut moved, mut deleted] = [const { Vec::new() }; 4];
+        for &id in &ids {
+            match keys.share(id, UNNAMED) {
+                _ if keys.stays(id) => stubs.push(id),
+                Share::WithKey if has_unnamed => moved.push(id),
+                Share::WithoutKey if has_unnamed => {
+                    keyless.push(id);
+                    moved.push(id);
+                }
+                _ => deleted.push(id),
             }
-            let keep = SQL.statement("to_unnamed").bind(&*ids);
-            self.change(keep.bind(count).bind(as_of).announcing(announcement))
-                .await?;
-        } else {
-            let delete = SQL.statement("delete").bind(&*ids);
-            self.change(delete.announcing(announcement)).await?;
         }
-        self.supersede(&freed.superseded).await?;
+        // Each original is changed by one of these statements, so they also wake the relays for the copies.
+        for (name, originals) in [
+            ("to_stub", stubs),
+            ("free_dedup_keys", keyless),
+            ("to_unnamed", moved),
+            ("delete", deleted),
+        ] {
+            if !originals.is_empty() {
+                let change = SQL.statement(name).bind(&*originals);
+                self.change(change.bind(count).bind(as_of).announcing(announcement))
+                    .await?;
+            }
+        }
+        self.supersede(&keys).await?;
         Ok(Some(ids.len() as u64))
     }
 
@@ -172,6 +188,7 @@ impl Executor<'_> {
             original: *id,
             id: Uuid::from_u64_pair(id.as_u64_pair().0, Uuid::new_v4().as_u64_pair().1),
             subscriber,
+            has_key: false,
         });
         let copy = self.copy(&Vec::from_iter(copies), None, in_order);
         self.change(copy).await
@@ -196,13 +213,15 @@ impl Executor<'_> {
                     rows.iter().map(|row| row.id).collect::<Vec<_>>(),
                 ))
                 .bind(Value::Texts(subscribers.collect::<Vec<_>>()))
-                .bind(keeps_due_time);
+                .bind(keeps_due_time)
+                .bind(Value::Bools(rows.iter().map(|row| row.has_key).collect()));
         }
         let rows = rows.iter().map(|row| {
             json!([
                 self.text_of(row.original),
                 self.text_of(row.id),
-                row.subscriber
+                row.subscriber,
+                u8::from(row.has_key)
             ])
         });
         copy.bind(Some(Json::from_iter(rows).to_string()))
@@ -214,58 +233,6 @@ impl Executor<'_> {
         match self.dialect {
             Dialect::Mysql => id.simple().to_string(),
             Dialect::Postgres | Dialect::Sqlite => id.to_string(),
-        }
-    }
-}
-
-/// The id of the row that a fan-out gives to this value of the column `subscriber`.
-pub(super) fn id_of_row(message: Uuid, subscriber: &str) -> Uuid {
-    match subscriber {
-        UNNAMED => message,
-        name => id_of_copy(message, hash_64(name)),
-    }
-}
-
-/// Derives the id of a subscriber's copy from the message's id and the hash of the subscriber's name. The result must be the same
-/// in every release, because consumers deduplicate by it.
-///
-/// The first eight bytes and the variant bits are kept, so the copy has the message's timestamp and sorts next to it. The other 62
-/// bits go through the finalizer of splitmix64, reduced to that width. Each step is a bijection, so two messages never get the same
-/// id for one subscriber. A plain XOR would let the copies of consecutive ids collide between subscribers.
-fn id_of_copy(message: Uuid, name_hash: u64) -> Uuid {
-    const MIXED: u64 = u64::MAX >> 2;
-    let (high, low) = message.as_u64_pair();
-    let mut bits = (low ^ name_hash) & MIXED;
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9) & MIXED;
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) & MIXED;
-    Uuid::from_u64_pair(high, (low & !MIXED) | (bits ^ (bits >> 31)))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-
-    use super::*;
-
-    #[test]
-    fn the_id_of_a_copy_never_changes() {
-        let message = Uuid::from_u128(0x0192_f3a4_5b6c_7d8e_9fa0_b1c2_d3e4_f506);
-        for (name, expected) in [
-            ("mailer", "0192f3a4-5b6c-7d8e-b389-902fc571a8df"),
-            ("search", "0192f3a4-5b6c-7d8e-8541-4a3899d59594"),
-        ] {
-            assert_eq!(id_of_copy(message, hash_64(name)).to_string(), expected);
-        }
-    }
-
-    #[test]
-    fn copies_of_consecutive_ids_are_distinct() {
-        let mut ids = HashSet::new();
-        for message in (0..10_000).map(Uuid::from_u128) {
-            assert!(ids.insert(message));
-            for name in ["a", "b", "c"] {
-                assert!(ids.insert(id_of_copy(message, hash_64(name))));
-            }
         }
     }
 }

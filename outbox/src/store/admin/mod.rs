@@ -8,18 +8,20 @@
 
 pub(super) mod blocked;
 pub(super) mod cancel;
+mod copy_keys;
 pub(super) mod dead_letters;
 mod erase;
 mod executor;
 mod fan_out;
 pub(super) mod flow;
+mod followers;
 pub(super) mod groups;
-mod holders;
 pub(super) mod installation;
 pub(super) mod joining;
 pub(super) mod journal;
 mod lanes;
 pub(super) mod letters;
+mod locked_rows;
 pub(super) mod matching;
 pub(super) mod outages;
 pub(super) mod overview;

@@ -153,22 +153,32 @@ impl dyn Session + '_ {
     }
 
     /// Deletes at most `limit` remembered messages whose dedup window has ended, and returns their number.
+    ///
+    /// The stub of a message from `replace` stays while it has undelivered copies, so that the next `replace` finds them. Its window is
+    /// doubled instead, up to a day, and it counts too.
     pub(crate) async fn forget(&mut self, limit: u32) -> Result<u64, sqlx::Error> {
         // Usually there are none, and a read takes no lock.
         let db = self.executor(Access::Read).await?;
-        let ended = db.only(SQL.statement("forget_next").bind(limit)).await?;
-        let ids = ended
-            .iter()
-            .map(|row| row.id(0))
-            .collect::<Result<Vec<_>, _>>()?;
-        if ids.is_empty() {
-            return Ok(0);
+        let [mut needed, mut ended] = [const { Vec::new() }; 2];
+        for row in db.only(SQL.statement("forget_next").bind(limit)).await? {
+            let ids = if row.flag(1)? {
+                &mut needed
+            } else {
+                &mut ended
+            };
+            ids.push(row.id(0)?);
         }
-        let mut db = self.executor(Access::Write).await?;
-        let forgotten = db
-            .change(SQL.statement("forget").bind(limit).bind(&*ids))
-            .await;
-        db.end(forgotten).await
+        let mut changed = 0;
+        for (name, ids) in [("remember_longer", needed), ("forget", ended)] {
+            if !ids.is_empty() {
+                changed += retry!(self.patience(), "purge", gives_way => async {
+                    let mut db = self.executor(Access::Write).await?.giving_way(gives_way);
+                    let changed = db.change(SQL.statement(name).bind(&*ids)).await;
+                    db.end(changed).await
+                })?;
+            }
+        }
+        Ok(changed)
     }
 
     async fn try_purge(

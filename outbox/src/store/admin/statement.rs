@@ -175,6 +175,7 @@ pub(in crate::store) enum Value {
     Since(Option<DbTime>),
     Duration(Duration),
     Texts(Vec<String>),
+    Bools(Vec<bool>),
 }
 
 macro_rules! values {

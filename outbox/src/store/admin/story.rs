@@ -8,11 +8,14 @@ use super::{
     Admin,
     dead_letters::after,
     letters::read_headers,
-    statement::{File, Value, sql_file},
+    statement::{File, Statement, Value, sql_file},
 };
 use crate::{
     lifecycle::MessageState,
-    row::route::{Queue, Route},
+    row::{
+        copy_id::id_for,
+        route::{Queue, Route},
+    },
     seal,
     store::{
         Cursor, DbTime, DeadLetter, Dialect, Discarded, Failure, KeyQueue, Target, row::Columns,
@@ -23,15 +26,34 @@ const SQL: &File = sql_file!("story");
 
 impl Admin {
     /// Reads a row, without its payload and headers. An id finds only the row with that id. A topic's dedup key finds the published
-    /// message or, after its fan-out, one of its copies.
+    /// row or, if that has not stayed after its fan-out, one of its copies.
     pub(crate) async fn message(&self, target: &Target) -> Result<Option<MessageRow>, sqlx::Error> {
-        let find = match target {
-            Target::Id(id) => SQL.statement("by_id").bind(*id),
-            Target::DedupKey { topic, key } => SQL
-                .statement("by_dedup_key")
-                .bind_queue(&Queue::parse(topic))
-                .bind(Value::DedupKey(key.clone())),
+        let by_id = |id: Uuid| SQL.statement("by_id").bind(id);
+        let (queue, key) = match target {
+            Target::Id(id) => return self.first_row(by_id(*id)).await,
+            Target::DedupKey { topic, key } => (Queue::parse(topic), key),
         };
+        let by_key = |queue: Queue<&str>| {
+            let find = SQL.statement("by_dedup_key").bind_queue(&queue);
+            find.bind(Value::DedupKey(key.clone()))
+        };
+        let row = self.first_row(by_key(queue)).await?;
+        if row.is_some() || queue.is_published() {
+            return Ok(row);
+        }
+        match self
+            .first_row(by_key(Queue::published(queue.topic)))
+            .await?
+        {
+            Some(stub) => {
+                self.first_row(by_id(id_for(stub.id, queue.subscriber)))
+                    .await
+            }
+            None => Ok(None),
+        }
+    }
+
+    async fn first_row(&self, find: Statement) -> Result<Option<MessageRow>, sqlx::Error> {
         let rows = self.read(find).await?;
         rows.first().map(MessageRow::read).transpose()
     }
@@ -177,6 +199,12 @@ impl MessageRow {
             source: row.maybe_text(23)?,
             source_id: row.maybe_text(24)?,
         })
+    }
+
+    /// The id of the published message, if subscribers may have copies of it. A delivered row may be a stub.
+    pub(crate) fn fanned_out_as(&self) -> Option<Uuid> {
+        let may_be_stub = self.state == MessageState::Delivered;
+        self.message_id.or(may_be_stub.then_some(self.id))
     }
 
     /// The earliest time at which the row can be claimed. A row that blocks its key keeps its due time, which is its position.

@@ -3,15 +3,22 @@
 
 use std::sync::Arc;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
     super::{Amended, Amendment, Dialect, On, Prepared, Target, Written},
-    dedup_keys, due_of, read, transaction,
+    copies::{self, Evidence, Locked},
+    dedup_keys, due_of, transaction,
 };
-use crate::{Error, lifecycle::MessageState, row::route::Queue};
+use crate::{
+    Error,
+    lifecycle::MessageState,
+    row::{
+        copy_id::id_for,
+        route::{Queue, UNNAMED},
+    },
+};
 
 pub(crate) async fn amend(
     outbox: &Prepared,
@@ -27,9 +34,10 @@ pub(crate) async fn amend(
         on,
         amendment,
         with_key: Vec::new(),
+        stub: None,
     };
-    if dialect == Dialect::Postgres && matches!(amendment, Amendment::Cancel) {
-        amending.take_from_lane(target).await?;
+    if dialect == Dialect::Postgres {
+        amending.lock_first(target).await?;
     }
     let (rows, is_whole) = amending.lock(target).await?;
     if matches!(amendment, Amendment::Reschedule(_)) && rows.iter().any(|row| row.lane > 0) {
@@ -55,21 +63,20 @@ pub(crate) async fn amend(
         };
         amending.ask(change.of(dialect), &asked).await?;
     }
+    if let (Some(stub), Amendment::Cancel) = (amending.stub, amendment) {
+        let asked = json!([amending.on.id(stub)]);
+        amending
+            .ask(statements.drop_stub.of(dialect), &asked)
+            .await?;
+    }
     outbox.tell_relays(Written::default());
     Ok(Amended::Done)
 }
 
-/// A locked row of the message.
-#[derive(Debug, Clone, Deserialize)]
-struct Locked {
-    id: Uuid,
-    state: String,
-    lane: i16,
-    /// Set on a subscriber's copy.
-    message_id: Option<Uuid>,
-    /// For how many subscribers the message was fanned out, if that is known.
-    copies: Option<usize>,
-    attempts: u32,
+/// Returns a message's copies, and whether none of them is missing.
+fn whole(copies: Vec<Locked>) -> (Vec<Locked>, bool) {
+    let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
+    (copies, is_whole)
 }
 
 /// Returns why the rows can't be changed. A message is changed for all subscribers or for none, so if `is_whole` is false because
@@ -96,8 +103,10 @@ struct Amending<'a, 't> {
     outbox: &'a Prepared,
     on: &'a mut On<'t>,
     amendment: Amendment,
-    /// For a cancel by a topic's dedup key, the locked copies that have the key. They may belong to several messages.
+    /// For a cancel, the locked copies that the topic's dedup key stands for. They may belong to several messages.
     with_key: Vec<Locked>,
+    /// The message whose stub has to go with its copies, if it may have one.
+    stub: Option<Uuid>,
 }
 
 impl Amending<'_, '_> {
@@ -119,61 +128,129 @@ impl Amending<'_, '_> {
         Ok(has_deleted)
     }
 
-    /// On Postgres, a claim from a lane neither locks nor changes the row. So the lane is locked here, and before the row, which is the
-    /// order in which relays take these locks.
-    async fn take_from_lane(&mut self, target: &Target) -> Result<(), Error> {
+    /// Takes the locks that come before the published row's on Postgres. A claim from a lane neither locks nor changes the row. So a
+    /// cancel locks the lane, and before the row, which is the order in which relays take these locks.
+    async fn lock_first(&mut self, target: &Target) -> Result<(), Error> {
         let statements = self.outbox.by_text();
         let asked = match target {
             Target::Id(id) => json!([id]),
             Target::DedupKey { topic, key } => json!([null, topic, key]),
         };
-        for id in self.ask(&statements.unwritten, &asked).await? {
-            self.ask(&statements.from_lanes, &json!([id])).await?;
+        if matches!(self.amendment, Amendment::Cancel) {
+            for id in self.ask(&statements.unwritten, &asked).await? {
+                self.ask(&statements.from_lanes, &json!([id])).await?;
+            }
         }
-        Ok(())
+        self.ask(&statements.copies_first, &asked).await.map(drop)
     }
 
     /// Locks the rows to change, and returns whether none of them is missing.
     ///
     /// The published row is looked up first. That statement waits for a running fan-out, so the next one sees the copies.
     async fn lock(&mut self, target: &Target) -> Result<(Vec<Locked>, bool), Error> {
-        let statements = self.outbox.by_text();
-        let dialect = self.on.dialect();
         let (named, names_a_copy) = match target {
             Target::Id(id) => {
-                let asked = json!([self.on.id(*id)]);
-                let row = self
-                    .rows(statements.find_by_id.of(dialect), &asked)
-                    .await?
-                    .pop();
-                // The unnamed handler's copy has the published id. That id means the copy alone once the handler has failed on it.
+                let row = self.lock_by_id(*id).await?;
+                // The unnamed handler's copy may have the published id. That id means the copy alone once the handler has failed on it.
                 let names_a_copy = |row: &Locked| row.message_id != Some(*id) || row.attempts > 0;
                 let names_a_copy = row.as_ref().is_some_and(names_a_copy);
                 (row, names_a_copy)
             }
             Target::DedupKey { topic, key } => {
                 let queue = Queue::parse(topic);
-                (self.lock_by_key(queue, key).await?, !queue.is_published())
+                let mut row = self.lock_by_key(queue, key).await?;
+                if row.is_none() && !queue.is_published() {
+                    row = self.lock_copy_of_stub(queue, key).await?;
+                }
+                (row, !queue.is_published())
             }
         };
         // A single copy can be rescheduled by its own id or its subscriber's name.
         let is_alone = names_a_copy && matches!(self.amendment, Amendment::Reschedule(_));
-        let has_copy = named.is_some();
-        let message = match (named, target) {
-            (
-                Some(Locked {
-                    message_id: Some(message),
-                    ..
-                }),
-                _,
-            ) if !is_alone => message,
-            (Some(row), _) => return Ok((vec![row], true)),
-            (None, Target::Id(id)) => *id,
+        let is_by_key = matches!(target, Target::DedupKey { .. });
+        let (message, evidence) = match (named, target) {
+            (Some(stub), _) if stub.is_stub() => return self.lock_behind(stub, is_by_key).await,
+            (Some(row), _) => match row.message_id {
+                Some(message) if !is_alone => {
+                    if names_a_copy && row.id != message && self.may_have_stub(message).await? {
+                        self.stub = Some(message);
+                    }
+                    (message, Evidence::Row)
+                }
+                _ => {
+                    if let (Some(earlier), Amendment::Cancel) = (row.replaced(), self.amendment) {
+                        let copies = self.copies(earlier, Evidence::Row, is_by_key).await?;
+                        self.with_key.extend(copies);
+                    }
+                    return Ok((vec![row], true));
+                }
+            },
+            (None, Target::Id(id)) => (*id, Evidence::Absence),
             (None, Target::DedupKey { .. }) => return Ok((Vec::new(), true)),
         };
-        let copies = self.copies(message, has_copy, target).await?;
-        let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
-        Ok((copies, is_whole))
+        Ok(whole(self.copies(message, evidence, is_by_key).await?))
+    }
+
+    /// Like `lock`, for the copies that a stub stands for.
+    async fn lock_behind(
+        &mut self,
+        stub: Locked,
+        is_by_key: bool,
+    ) -> Result<(Vec<Locked>, bool), Error> {
+        let copies = self.copies(stub.id, Evidence::Stub, is_by_key).await?;
+        if copies.is_empty() {
+            // Only a period makes a delivered message known.
+            let has_period = stub.late_replacements.is_none();
+            return Ok((Vec::from_iter(has_period.then_some(stub)), true));
+        }
+        self.stub = Some(stub.id);
+        let unnamed = id_for(stub.id, UNNAMED);
+        match self.amendment {
+            Amendment::Cancel if is_by_key => self.with_key.extend(copies.iter().cloned()),
+            // The unnamed handler knows its copy by the published id.
+            Amendment::Reschedule(_) if !is_by_key => {
+                let has_failed = |copy: &&Locked| copy.id == unnamed && copy.attempts > 0;
+                if let Some(copy) = copies.iter().find(has_failed) {
+                    return Ok((vec![copy.clone()], true));
+                }
+            }
+            _ => {}
+        }
+        Ok(whole(copies))
+    }
+
+    async fn lock_by_id(&mut self, id: Uuid) -> Result<Option<Locked>, Error> {
+        let find = self.outbox.by_text().find_by_id.of(self.on.dialect());
+        let asked = json!([self.on.id(id)]);
+        Ok(self.rows(find, &asked).await?.pop())
+    }
+
+    /// Locks a subscriber's copy of the message whose stub has this key.
+    async fn lock_copy_of_stub(
+        &mut self,
+        queue: Queue<&str>,
+        key: &str,
+    ) -> Result<Option<Locked>, Error> {
+        let find = self
+            .outbox
+            .by_text()
+            .find_by_dedup_key
+            .of(self.on.dialect());
+        let published = self.rows(find, &json!([queue.topic, key, ""])).await?.pop();
+        match published.filter(Locked::is_stub) {
+            Some(stub) => self.lock_by_id(id_for(stub.id, queue.subscriber)).await,
+            None => Ok(None),
+        }
+    }
+
+    /// On MySQL, deleting a stub that does not exist would lock a gap.
+    async fn may_have_stub(&mut self, message: Uuid) -> Result<bool, Error> {
+        if self.on.dialect() != Dialect::Mysql {
+            return Ok(true);
+        }
+        let asked = json!([self.on.id(message)]);
+        let seen = self.ask(&self.outbox.by_text().in_snapshot, &asked).await?;
+        Ok(!seen.is_empty())
     }
 
     /// Locks the row with this key, or else a copy with it, and fills `with_key`.
@@ -225,6 +302,10 @@ impl Amending<'_, '_> {
         let Some(named) = seen.iter().find(|row| row.subscriber == queue.subscriber) else {
             return Ok(None);
         };
+        if named.subscriber.is_empty() && named.copies.is_some() {
+            // See `copies_first` for the order of the locks.
+            self.copies(named.id, Evidence::Stub, true).await?;
+        }
         let find = &self.outbox.by_text().find_seen;
         let asked = json!([self.on.id(named.id), key, named.subscriber]);
         let row = self.rows(find, &asked).await?.pop();
@@ -241,37 +322,18 @@ impl Amending<'_, '_> {
         Ok(row)
     }
 
-    /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.
     async fn copies(
         &mut self,
         message: Uuid,
-        has_copy: bool,
-        target: &Target,
+        evidence: Evidence,
+        is_by_key: bool,
     ) -> Result<Vec<Locked>, Error> {
-        let statements = self.outbox.by_text();
-        let dialect = self.on.dialect();
-        let has_dedup_key = matches!(target, Target::DedupKey { .. });
-        let asked = json!([self.on.id(message), u8::from(has_dedup_key)]);
-        let copies = self
-            .rows(statements.find_copies.of(dialect), &asked)
-            .await?;
-        // On MySQL, that statement finds only the copies in the transaction's snapshot. If the snapshot still has the published row,
-        // the message may have been fanned out since.
-        if copies.is_empty()
-            && dialect == Dialect::Mysql
-            && (has_copy || !self.ask(&statements.in_snapshot, &asked).await?.is_empty())
-        {
-            return self.rows(&statements.find_new_copies, &asked).await;
-        }
-        Ok(copies)
+        let doing = self.amendment.operation();
+        copies::lock_copies(self.outbox, self.on, doing, message, evidence, is_by_key).await
     }
 
     async fn rows(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<Locked>, Error> {
-        self.ask(sql, asked)
-            .await?
-            .iter()
-            .map(|row| read(row))
-            .collect()
+        copies::rows(self.on, self.amendment.operation(), sql, asked).await
     }
 
     async fn ask(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<String>, Error> {

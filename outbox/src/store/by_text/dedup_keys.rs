@@ -33,7 +33,7 @@ pub(super) struct Seen {
     pub(super) state: String,
     pub(super) subscriber: String,
     message_id: Option<Uuid>,
-    copies: Option<usize>,
+    pub(super) copies: Option<usize>,
 }
 
 /// Returns the rows that have these `[topic, dedup_key, 1 to find copies too]` in the transaction's snapshot.
@@ -110,6 +110,7 @@ fn held(copies: &[&Seen]) -> Vec<Existing> {
         topic: copy.topic.clone(),
         dedup_key: Some(copy.dedup_key.clone()),
         state: MessageState::parse(&copy.state).unwrap_or(MessageState::Pending),
+        is_only_seen: true,
     });
     holders.collect()
 }

@@ -5,7 +5,9 @@
 //! run in their own transactions use this module with every driver.
 
 mod amend;
+mod copies;
 mod dedup_keys;
+mod ended_periods;
 mod inbox;
 mod publish;
 mod replace;
@@ -25,13 +27,13 @@ pub(super) use self::dedup_keys::taken_keys;
 pub(crate) use self::inbox::{end_request, roll_back_request, start_request};
 #[cfg(feature = "testing")]
 pub(super) use self::waiting::waiting;
-pub(super) use self::{amend::amend, publish::insert};
+pub(super) use self::{amend::amend, ended_periods::free_ended, publish::insert};
 pub(crate) use self::{
     inbox::{
         ASKING_THE_INBOX, Handled, VERSION_MARK, advance, handled, is_free, keep_result, receive,
         stored_spellings,
     },
-    replace::{Stage, predecessor, replace, supersede},
+    replace::{Stage, cancel_copies, follow, predecessor, replace, supersede},
     settle::settle,
     transaction::verify_on_sqlite,
 };
@@ -131,10 +133,11 @@ macro_rules! statements {
 
 statements!(
     insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle,
-    settle_and_keep, settle_and_remember, predecessor, replace, free_dedup_key, supersede,
+    settle_and_keep, settle_and_remember, predecessor, replace, free_dedup_key, supersede, follow, drop_stub, free_ended,
     stored_spellings, receive, received, keep_result, advance, is_free, #[cfg(feature = "testing")] waiting;
-    mysql: written, untoken, seen_by_key, lock_seen, find_seen, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor;
-    postgres: unwritten, from_lanes,
+    mysql: written, untoken, seen_by_key, lock_seen, find_seen, existing_by_key, in_snapshot, stub_in_snapshot, find_new_copies,
+        leased, packet, flavor;
+    postgres: unwritten, from_lanes, copies_first,
 );
 
 impl Statements {

@@ -148,6 +148,10 @@ impl Inserts<'_, '_> {
 
 #[async_trait]
 impl Writer for Inserts<'_, '_> {
+    fn transaction(&mut self) -> (&Prepared, On<'_>) {
+        (self.outbox, On::Driver(self.on.reborrow()))
+    }
+
     async fn chunk_bytes(&mut self, all: usize) -> Result<usize, Error> {
         if self.on.dialect != Dialect::Mysql || all < SMALL {
             return Ok(CHUNK_BYTES);
@@ -241,5 +245,6 @@ pub(super) fn existing_of(answer: &str) -> Result<Existing, Error> {
         topic,
         dedup_key,
         state: MessageState::parse(&state).unwrap_or(MessageState::Pending),
+        is_only_seen: false,
     })
 }

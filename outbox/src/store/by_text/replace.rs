@@ -7,7 +7,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    super::{Dialect, Envelope, On, Prepared},
+    super::{Dialect, Due, Envelope, On, Prepared},
+    copies::{Evidence, lock_copies},
     due_of,
     publish::{OVERHEAD, SMALL},
     read, unreadable,
@@ -24,6 +25,8 @@ pub(crate) struct Predecessor {
     /// How long the message has been due, or zero if it is not due yet.
     pub(crate) overdue: Duration,
     pub(crate) is_sealed: bool,
+    /// The message whose copies subscribers may still have: this one, or the one that it has replaced.
+    pub(crate) copied: Option<Uuid>,
 }
 
 /// How far a predecessor has come.
@@ -34,8 +37,11 @@ pub(crate) enum Stage {
     Untried,
     /// It waits for a further attempt.
     Waiting,
-    /// It is in flight or dead. Or it is in a lane, where a row can be in flight although it is `pending`.
+    Running,
+    /// It is dead. Or it is in a lane, where a row can be in flight although it is `pending`.
     Other,
+    /// It came from `replace`, and subscribers have got their copies.
+    Stub,
     Delivered,
 }
 
@@ -47,15 +53,21 @@ pub(crate) async fn predecessor(
     envelope: &Envelope,
     id: Uuid,
 ) -> Result<Option<Predecessor>, Error> {
+    if on.dialect() == Dialect::Postgres && matches!(envelope.due, Due::At(_)) {
+        let asked = json!([null, envelope.topic, envelope.dedup_key]).to_string();
+        on.ask(REPLACING, &outbox.by_text().copies_first, &asked)
+            .await?;
+    }
     let sql = outbox.by_text().predecessor.of(on.dialect());
     let asked = json!([envelope.topic, envelope.dedup_key, on.id(id)]).to_string();
     let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
         return Ok(None);
     };
-    let (id, stage, overdue, sealed): (_, _, i64, u8) = read(&row)?;
+    let (id, stage, overdue, sealed, copied): (_, _, i64, u8, _) = read(&row)?;
     Ok(Some(Predecessor {
         id,
         stage,
+        copied,
         is_sealed: sealed == 1,
         overdue: Duration::from_micros(overdue.max(0).unsigned_abs()),
     }))
@@ -117,10 +129,55 @@ pub(crate) async fn supersede(
     let statements = outbox.by_text();
     let sql = match earlier.stage {
         Stage::Untried | Stage::Waiting => &statements.cancel,
-        Stage::Other => &statements.supersede,
+        Stage::Running | Stage::Other => &statements.supersede,
+        Stage::Stub => &statements.drop_stub,
         Stage::Delivered => &statements.free_dedup_key,
     };
     let asked = json!([on.id(earlier.id)]).to_string();
     let sql = sql.of(on.dialect());
     on.ask(REPLACING, sql, &asked).await.map(drop)
+}
+
+/// Records the message that a new one has replaced. If that message `is_running`, the new one waits for its call.
+pub(crate) async fn follow(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    id: Uuid,
+    earlier: Option<Uuid>,
+    is_running: bool,
+) -> Result<(), Error> {
+    let earlier = earlier.map(|earlier| on.id(earlier));
+    let asked = json!([on.id(id), earlier, u8::from(is_running)]).to_string();
+    let sql = outbox.by_text().follow.of(on.dialect());
+    on.ask(REPLACING, sql, &asked).await.map(drop)
+}
+
+/// Prevents any further attempt of the copies of a message, which the predecessor stands for or has replaced. Returns whether a call
+/// may still be running for one of their subscribers.
+pub(crate) async fn cancel_copies(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    earlier: &Predecessor,
+    message: Uuid,
+) -> Result<bool, Error> {
+    let statements = outbox.by_text();
+    let evidence = if message == earlier.id {
+        Evidence::Stub
+    } else {
+        Evidence::Row
+    };
+    let mut is_running = false;
+    for copy in lock_copies(outbox, on, REPLACING, message, evidence, true).await? {
+        // A follower stays until its call could start, because it records which call is running.
+        let has_call = copy.state == "processing" || copy.is_follower();
+        is_running |= has_call;
+        let sql = match &*copy.state {
+            "delivered" => continue,
+            "pending" if !has_call && copy.lane == 0 => &statements.cancel,
+            _ => &statements.supersede,
+        };
+        let asked = json!([on.id(copy.id)]).to_string();
+        on.ask(REPLACING, sql.of(on.dialect()), &asked).await?;
+    }
+    Ok(is_running)
 }

@@ -31,6 +31,7 @@ pub(crate) struct LaneRow {
 impl Row {
     pub(super) fn in_order(&self, now: DbTime, snapshot: Option<Snapshot>) -> OrderedRow {
         OrderedRow {
+            ends_early: false,
             version: self.version,
             failed: self.error.0,
             sealed: false,

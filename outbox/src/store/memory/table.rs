@@ -514,6 +514,10 @@ impl ExpiredRows for Reclaiming<'_> {
             .collect())
     }
 
+    fn executor(&mut self) -> Option<crate::store::Executor<'_>> {
+        None
+    }
+
     async fn run(&mut self, runs: &[reclaim::Run]) -> Result<Vec<Claimed>, sqlx::Error> {
         Ok(runs
             .iter()

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark,
+        Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
         claim::BytesLeft,
         micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
@@ -188,6 +188,10 @@ impl ExpiredRows for Rows<'_> {
             }
             None => Ok(Vec::new()),
         }
+    }
+
+    fn executor(&mut self) -> Option<Executor<'_>> {
+        Some(Executor::borrowing(self.outbox, On::Mysql(self.tx)))
     }
 
     async fn run(&mut self, runs: &[Run]) -> Result<Vec<Claimed>, sqlx::Error> {

@@ -3,6 +3,10 @@
 //! The next rows are in several routes, which have to be found before they can be read. Those statements read one snapshot. Otherwise a
 //! transaction could commit between two of them, and the claim would see its later message but not its earlier one. The selected rows
 //! are then locked by id.
+//!
+//! A publisher locks the row of a taken dedup key, in any order. A claim that waited for one row while it held another could deadlock with
+//! it, and the server would abort the publisher. Skipping the row would let the next message of its key overtake it. So a claim ends before
+//! the first locked row, and waits only if it has nothing else, and holds no lock.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -66,8 +70,12 @@ pub(super) async fn claim(
     tx: &mut MySqlConnection,
     claim: &OrderedClaim,
 ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-    let locked = lock_next(outbox, &mut *tx, claim, Purpose::Claim).await?;
-    take(outbox, tx, &locked, (claim.relay, claim.token, claim.lease)).await
+    let (locked, is_cut) = lock_next(outbox, &mut *tx, claim, Purpose::Claim).await?;
+    let mut rows = take(outbox, tx, &locked, (claim.relay, claim.token, claim.lease)).await?;
+    if let Some(last) = rows.last_mut() {
+        last.ends_early = is_cut;
+    }
+    Ok(rows)
 }
 
 /// Claims the next rows of an order group. `tx` must come from `begin_snapshot`.
@@ -129,6 +137,9 @@ pub(super) async fn claim_group(
         Purpose::Claim,
     )
     .await?;
+    for (left_behind, ()) in &heads[locked.len()..] {
+        result.has_more[left_behind.cell.lane] = true;
+    }
     let mut rows = Vec::new();
     let mut members = HashMap::new();
     for ((Head { cell, position, .. }, ()), locked) in heads.into_iter().zip(locked) {
@@ -152,17 +163,18 @@ pub(super) async fn claim_group(
     Ok(result)
 }
 
-/// Locks the next rows across all places of the claim, and returns them in order. Their first column is the id. `tx` must come from
-/// `begin_snapshot`.
+/// Locks the next rows across all places of the claim, and returns them in order. Their first column is the id. Also returns whether
+/// rows were left behind. `tx` must come from `begin_snapshot`.
 pub(super) async fn lock_next(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
     claim: &OrderedClaim,
     purpose: Purpose,
-) -> Result<Vec<MySqlRow>, sqlx::Error> {
+) -> Result<(Vec<MySqlRow>, bool), sqlx::Error> {
     let selected = select(outbox, &mut *tx, claim, purpose).await?;
     let holder = (claim.relay, claim.queue.subscriber);
     let locked = lock(outbox, tx, &selected, holder, claim.bytes, purpose).await?;
+    let is_cut = locked.len() < selected.len();
     let mut rows = Vec::new();
     let mut stopped = HashSet::new();
     for ((_, place), locked) in selected.into_iter().zip(locked) {
@@ -172,7 +184,7 @@ pub(super) async fn lock_next(
             _ => {}
         }
     }
-    Ok(rows)
+    Ok((rows, is_cut))
 }
 
 /// Returns the rows to claim from the lanes and keys' queues, in order.
@@ -259,7 +271,7 @@ async fn due<'r>(
 }
 
 /// Leaves the snapshot, and locks the selected rows of a subscriber for the relay that holds their lanes. The result follows the
-/// selection, and ends at the limit in bytes.
+/// selection, and ends at the limit in bytes, or before a row that another transaction has locked.
 async fn lock(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
@@ -268,41 +280,66 @@ async fn lock(
     bytes: u32,
     purpose: Purpose,
 ) -> Result<Vec<Locked>, sqlx::Error> {
-    let Some(&(first, _)) = selected.first() else {
-        return Ok(Vec::new());
-    };
     let (sql, bytes_of): (_, fn(&MySqlRow) -> usize) = match purpose {
         Purpose::Claim => (&outbox.mysql().lanes.lock, bytes_of),
         Purpose::FanOut => (&outbox.mysql().subscribers.lock, |_| 0),
     };
-    leave_snapshot(&mut *tx).await?;
-    let listed = selected.iter().map(|&(id, (lane, key))| {
-        json!([
-            hex(id),
-            lane_column(Some(lane)),
-            key.map_or(0, LaneKey::column)
-        ])
-    });
-    let query = super::query(sql)
-        .bind(Value::from_iter(listed).to_string())
-        .bind(subscriber)
-        .bind(relay);
-    let mut rows = HashMap::new();
+    let mut locked = Vec::new();
+    let mut stopped = HashSet::new();
     let mut left = BytesLeft(bytes);
-    let mut found = query.fetch(tx);
-    while let Some(row) = found.try_next().await? {
-        // Rows arrive in the order of the list. In any other order, the claim would only end earlier.
-        let id = row.id(0)?;
-        let locked = match row.flag(row.len() - 1)? {
-            true => Some(Locked::AwaitsRetry),
-            false => (left.takes(bytes_of(&row)) || id == first).then_some(Locked::Row(row)),
+    let mut has_row = false;
+    let mut waits = false;
+    while let rest @ [_, ..] = &selected[locked.len()..] {
+        if !has_row {
+            // This also releases the rows behind a missing one.
+            leave_snapshot(&mut *tx).await?;
+            left = BytesLeft(bytes);
+        }
+        let (asked, clause) = if waits {
+            (&rest[..1], "")
+        } else {
+            (rest, "SKIP LOCKED")
         };
-        rows.insert(id, locked);
+        let listed = asked.iter().map(|&(id, (lane, key))| {
+            json!([
+                hex(id),
+                lane_column(Some(lane)),
+                key.map_or(0, LaneKey::column)
+            ])
+        });
+        let query = super::query(&fill(sql, "unless_locked", clause).into())
+            .bind(Value::from_iter(listed).to_string())
+            .bind(subscriber)
+            .bind(relay);
+        let mut rows = HashMap::new();
+        let mut found = query.fetch(&mut *tx);
+        while let Some(row) = found.try_next().await? {
+            // Rows arrive in the order of the list. In any other order, the claim would only end earlier.
+            let id = row.id(0)?;
+            if row.flag(row.len() - 1)? {
+                rows.insert(id, Locked::AwaitsRetry);
+            } else if left.takes(bytes_of(&row)) {
+                rows.insert(id, Locked::Row(row));
+            }
+        }
+        for (id, place) in asked {
+            // Without a wait, a locked row cannot be told from one that is gone.
+            let Some(row) = rows.remove(id).or(waits.then_some(Locked::Gone)) else {
+                break;
+            };
+            match row {
+                Locked::Row(_) => has_row |= !stopped.contains(place),
+                Locked::AwaitsRetry => _ = stopped.insert(place),
+                Locked::Gone => {}
+            }
+            locked.push(row);
+        }
+        if has_row && !waits {
+            break;
+        }
+        waits = !waits;
     }
-    let locked = selected
-        .iter()
-        .map_while(|(id, _)| rows.remove(id).unwrap_or(Some(Locked::Gone)));
-    Ok(locked.collect())
+    Ok(locked)
 }
 
 /// Leases the locked rows, and returns them in order.

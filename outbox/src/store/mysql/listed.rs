@@ -1,12 +1,13 @@
 //! Claims rows by a list of ids.
 
 use async_trait::async_trait;
+use sqlx::MySqlConnection;
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, DbTime, ListedClaims, Listing, Reclaimed, reclaim::reclaim, retry::retry,
-        row::Columns as _, sql::statements,
+        Awaited, Claim, DbTime, Executor, ListedClaims, Listing, On, Prepared, Reclaimed,
+        reclaim::reclaim, retry::retry, row::Columns as _, sql::statements,
     },
     claim::{Rows, claim_due},
     ended,
@@ -43,36 +44,47 @@ impl ListedClaims for Connected {
         retry: &Retry,
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
-        retry!(
-            self.patience,
-            "claim",
-            self.try_claim_listed(claim, ids, retry, alone)
-        )
+        let outbox = self.outbox.clone();
+        retry!(self.patience, "claim", async {
+            let mut tx = self.begin().await?;
+            let taken = take(&outbox, &mut tx, claim, ids, retry, alone).await;
+            ended(tx, taken).await
+        })
+    }
+
+    async fn claim_locked(
+        &mut self,
+        claim: &Claim,
+        awaited: Awaited,
+        retry: &Retry,
+    ) -> Result<Reclaimed, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        let mut tx = self.begin().await?;
+        let taken = async {
+            let db = Executor::borrowing(&outbox, On::Mysql(&mut tx));
+            let id = db.lock_oldest(claim.route, awaited).await?;
+            take(&outbox, &mut tx, claim, id.as_slice(), retry, false).await
+        }
+        .await;
+        ended(tx, taken).await
     }
 }
 
-impl Connected {
-    async fn try_claim_listed(
-        &mut self,
-        claim: &Claim,
-        ids: &[Uuid],
-        retry: &Retry,
-        alone: bool,
-    ) -> Result<Reclaimed, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let claims = &outbox.mysql().claim;
-        let listed = &outbox.mysql().listed;
-        let ids = ids_json(ids.iter().copied());
-        let due = super::query(&listed.claimable).bind(ids.clone());
-        let expired = super::query(&listed.reclaim).bind(ids);
-        let mut tx = self.begin().await?;
-        let taken = match claim_due(&mut tx, due, &claims.claim, claim).await {
-            Ok(rows) if rows.is_empty() => {
-                let mut rows = Rows::new(&outbox, &mut tx, claim, expired);
-                reclaim(&mut rows, retry, alone).await
-            }
-            claimed => claimed.map(Reclaimed::from),
-        };
-        ended(tx, taken).await
+async fn take(
+    outbox: &Prepared,
+    tx: &mut MySqlConnection,
+    claim: &Claim,
+    ids: &[Uuid],
+    retry: &Retry,
+    alone: bool,
+) -> Result<Reclaimed, sqlx::Error> {
+    let statements = outbox.mysql();
+    let ids = ids_json(ids.iter().copied());
+    let due = super::query(&statements.listed.claimable).bind(ids.clone());
+    let claimed = claim_due(tx, due, &statements.claim.claim, claim).await?;
+    if !claimed.is_empty() {
+        return Ok(claimed.into());
     }
+    let expired = super::query(&statements.listed.reclaim).bind(ids);
+    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, alone).await
 }

@@ -170,6 +170,10 @@ fn code(error: &sqlx::Error) -> Option<u16> {
 
 #[async_trait]
 impl Store for Mysql {
+    fn has_row_locks(&self) -> bool {
+        true
+    }
+
     fn admin(&self) -> &Admin {
         &self.admin
     }

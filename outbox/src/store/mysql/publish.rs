@@ -332,6 +332,10 @@ impl Inserts<'_> {
 
 #[async_trait]
 impl Writer for Inserts<'_> {
+    fn transaction(&mut self) -> (&Prepared, On<'_>) {
+        (self.outbox, On::Mysql(self.connection))
+    }
+
     async fn chunk_bytes(&mut self, all: usize) -> Result<usize, Error> {
         if all < SMALL {
             return Ok(CHUNK_BYTES);

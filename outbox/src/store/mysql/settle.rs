@@ -1,7 +1,7 @@
 //! Renews leases and settles messages.
 //!
 //! An UPDATE cannot return the rows that it changed, so the rows are locked and read first. The statements that then change them
-//! still repeat their conditions. No statement waits for another transaction's lock, because the server measures lock timeouts in
+//! still repeat their conditions. No statement waits for another transaction's row, because the server measures lock timeouts in
 //! whole seconds.
 
 use std::{collections::HashSet, time::Duration};
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     super::{
         LeaseId, Prepared, Renewed, Settlement, Settles, micros,
-        retry::retry,
+        retry::{GIVE_WAY, retry},
         row::{Columns as _, stored},
         settle::RowAction,
         sql::statements,
@@ -33,7 +33,7 @@ impl Settles for Connected {
     }
 
     async fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error> {
-        retry!(self.patience, "settle", self.try_settle(batch))
+        retry!(self.patience, "settle", gives_way => self.try_settle(batch, gives_way))
     }
 }
 
@@ -49,7 +49,11 @@ impl Connected {
         ended(tx, renewed).await
     }
 
-    async fn try_settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error> {
+    async fn try_settle(
+        &mut self,
+        batch: &[Settlement],
+        gives_way: bool,
+    ) -> Result<Vec<Uuid>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut sorted = Sorted::default();
         for settlement in batch {
@@ -58,7 +62,7 @@ impl Connected {
         let leases = batch.iter().map(|settlement| settlement.lease);
         let lock = super::query(&outbox.mysql().settle.lock).bind(leases_json(leases));
         let mut tx = self.begin().await?;
-        let settled = sorted.settle(&outbox, &mut tx, lock).await;
+        let settled = sorted.settle(&outbox, &mut tx, lock, gives_way).await;
         ended(tx, settled).await
     }
 }
@@ -154,6 +158,7 @@ impl Sorted {
         outbox: &Prepared,
         tx: &mut MySqlConnection,
         lock: Query,
+        gives_way: bool,
     ) -> Result<Vec<Uuid>, sqlx::Error> {
         let held = read(&lock.fetch_all(&mut *tx).await?)?;
         let statements = &outbox.mysql().settle;
@@ -164,7 +169,8 @@ impl Sorted {
             (&statements.change, self.changed),
         ] {
             if !settled.is_empty() {
-                super::query(sql)
+                let prefix = if gives_way { GIVE_WAY } else { "" };
+                super::query(&[prefix, sql].concat().into())
                     .bind(Value::from(settled).to_string())
                     .execute(&mut *tx)
                     .await?;

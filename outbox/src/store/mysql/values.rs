@@ -115,6 +115,7 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Parameter::Count(rows) => query.bind(rows.unwrap_or(u64::MAX)),
             Parameter::Time(time) | Parameter::Since(time) => query.bind(time.map(DbTime::micros)),
             Parameter::Duration(duration) => query.bind(micros(duration)),
+            Parameter::Bools(flags) => query.bind(json!(flags).to_string()),
             Parameter::Texts(texts) => query.bind(json!(texts).to_string()),
         })
 }

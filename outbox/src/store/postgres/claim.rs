@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark, micros,
+        Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
+        micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, stored},
         sql::{block, statements},
@@ -225,6 +226,10 @@ impl ExpiredRows for Rows<'_> {
             }
             None => Ok(Vec::new()),
         }
+    }
+
+    fn executor(&mut self) -> Option<Executor<'_>> {
+        Some(Executor::borrowing(self.outbox, On::Postgres(self.tx)))
     }
 
     async fn run(&mut self, runs: &[Run]) -> Result<Vec<Claimed>, sqlx::Error> {

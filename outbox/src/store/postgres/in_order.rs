@@ -160,6 +160,7 @@ impl Connected {
 /// Reads an unwritten row. It lacks the time and the snapshot of its claim.
 pub(super) fn unwritten_row(row: &PgRow) -> Result<OrderedRow, sqlx::Error> {
     Ok(OrderedRow {
+        ends_early: false,
         version: row.count(Claimed::NOW + 1)?,
         failed: row.count(Claimed::NOW + 2)?,
         sealed: row.flag(Claimed::NOW + 3)?,

@@ -1,12 +1,13 @@
 //! Claims rows by a list of ids.
 
 use async_trait::async_trait;
+use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, ListedClaims, Listing, Reclaimed, micros, reclaim::reclaim,
-        row::Columns as _, sql::statements,
+        Awaited, Claim, Claimed, Executor, ListedClaims, Listing, On, Prepared, Reclaimed, micros,
+        reclaim::reclaim, row::Columns as _, sql::statements,
     },
     claim::{Rows, of_claim},
     session::Connected,
@@ -37,26 +38,44 @@ impl ListedClaims for Connected {
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let statements = &outbox.postgres().listed;
-        let due = super::query(&outbox, &statements.claim)
-            .bind(ids.to_vec())
-            .bind(claim.token)
-            .bind(claim.relay)
-            .bind(micros(claim.lease));
-        let expired = super::query(&outbox, &statements.reclaim).bind(ids.to_vec());
         let mut tx = self.begin().await?;
-        let claimed = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
-        let taken = if claimed.is_empty() {
-            reclaim(
-                &mut Rows::new(&outbox, &mut tx, claim, expired),
-                retry,
-                alone,
-            )
-            .await?
-        } else {
-            claimed.into()
-        };
-        tx.commit().await?;
-        Ok(taken)
+        let taken = take(&outbox, &mut tx, claim, ids, retry, alone).await?;
+        tx.commit().await.map(|()| taken)
     }
+
+    async fn claim_locked(
+        &mut self,
+        claim: &Claim,
+        awaited: Awaited,
+        retry: &Retry,
+    ) -> Result<Reclaimed, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        let mut tx = self.begin().await?;
+        let db = Executor::borrowing(&outbox, On::Postgres(&mut tx));
+        let id = db.lock_oldest(claim.route, awaited).await?;
+        let taken = take(&outbox, &mut tx, claim, id.as_slice(), retry, false).await?;
+        tx.commit().await.map(|()| taken)
+    }
+}
+
+async fn take(
+    outbox: &Prepared,
+    tx: &mut PgConnection,
+    claim: &Claim,
+    ids: &[Uuid],
+    retry: &Retry,
+    alone: bool,
+) -> Result<Reclaimed, sqlx::Error> {
+    let statements = &outbox.postgres().listed;
+    let due = super::query(outbox, &statements.claim)
+        .bind(ids.to_vec())
+        .bind(claim.token)
+        .bind(claim.relay)
+        .bind(micros(claim.lease));
+    let claimed = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
+    if !claimed.is_empty() {
+        return Ok(claimed.into());
+    }
+    let expired = super::query(outbox, &statements.reclaim).bind(ids.to_vec());
+    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, alone).await
 }

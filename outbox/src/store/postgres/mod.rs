@@ -219,6 +219,10 @@ impl Store for Postgres {
         Ok(Box::new(session))
     }
 
+    fn has_row_locks(&self) -> bool {
+        true
+    }
+
     fn has_parallel_claims(&self) -> bool {
         true
     }

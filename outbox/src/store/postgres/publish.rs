@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Due, Envelope, Prepared, Published,
+        Due, Envelope, On, Prepared, Published,
         publish::{Existing, Writer, write},
         row::Columns as _,
         sql::{block, fill, fill_state},
@@ -187,6 +187,10 @@ impl Inserts<'_> {
 
 #[async_trait]
 impl Writer for Inserts<'_> {
+    fn transaction(&mut self) -> (&Prepared, On<'_>) {
+        (self.outbox, On::Postgres(self.connection))
+    }
+
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let has_period = chunk.iter().any(|row| row.has_period());
         let mut query = match chunk {

@@ -4,7 +4,8 @@ use async_trait::async_trait;
 
 use super::{
     super::{
-        DbTime, Executor, FanOut, FansOut, On, OrderedFanOut, row::Columns as _, sql::statements,
+        Awaited, DbTime, Executor, FanOut, FansOut, On, OrderedFanOut, row::Columns as _,
+        sql::statements,
     },
     claim::of_route,
     in_order,
@@ -21,6 +22,10 @@ impl FansOut for Connected {
         let outbox = self.outbox.clone();
         let statements = outbox.postgres();
         let mut tx = self.begin().await?;
+        if fan_out.waits {
+            let db = Executor::borrowing(&outbox, On::Postgres(&mut tx));
+            db.lock_oldest(fan_out.route, Awaited::Published).await?;
+        }
         let due = of_route(&outbox, &statements.subscribers.due, fan_out.route)
             .bind(i64::from(fan_out.asked()))
             .bind(fan_out.watermark.due.map(DbTime::micros));

@@ -112,6 +112,7 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
             Value::Count(rows) => query.bind(rows.map(limit)),
             Value::Time(time) | Value::Since(time) => query.bind(time.map(DbTime::micros)),
             Value::Duration(duration) => query.bind(micros(duration)),
+            Value::Bools(flags) => query.bind(flags),
             Value::Texts(texts) => query.bind(texts),
         },
     )

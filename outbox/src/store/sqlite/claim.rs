@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark,
+        Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
         claim::BytesLeft,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, routes_json},
@@ -156,6 +156,10 @@ impl ExpiredRows for Rows<'_> {
             }
             None => Ok(Vec::new()),
         }
+    }
+
+    fn executor(&mut self) -> Option<Executor<'_>> {
+        Some(Executor::borrowing(self.outbox, On::Sqlite(self.tx)))
     }
 
     async fn run(&mut self, runs: &[Run]) -> Result<Vec<Claimed>, sqlx::Error> {

@@ -228,6 +228,7 @@ async fn take(
     let rows = rows
         .into_iter()
         .map(|(row, version, failed, sealed, seq)| OrderedRow {
+            ends_early: false,
             version,
             failed,
             sealed: sealed != 0,

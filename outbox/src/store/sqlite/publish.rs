@@ -150,6 +150,10 @@ impl Inserts<'_> {
 
 #[async_trait]
 impl Writer for Inserts<'_> {
+    fn transaction(&mut self) -> (&Prepared, On<'_>) {
+        (self.outbox, On::Sqlite(self.connection))
+    }
+
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let statements = &self.outbox.sqlite().publish;
         let query = match chunk.iter().any(|row| row.has_own_id || row.has_period()) {

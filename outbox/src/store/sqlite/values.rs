@@ -102,6 +102,7 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Value::Time(time) => query.bind(time.map(DbTime::floor_millis)),
             Value::Since(time) => query.bind(time.map(DbTime::ceil_millis)),
             Value::Duration(duration) => query.bind(millis(duration)),
+            Value::Bools(flags) => query.bind(json!(flags).to_string()),
             Value::Texts(texts) => query.bind(json!(texts).to_string()),
         })
 }

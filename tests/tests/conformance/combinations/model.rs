@@ -28,7 +28,9 @@ pub(super) struct Row {
     pub(super) ends_with_delivery: bool,
     pub(super) due_at: u64,
     pub(super) expires_at: Option<u64>,
-    pub(super) forgotten_at: Option<u64>,
+    pub(super) window_ends_at: Option<u64>,
+    /// Whether the row only keeps the dedup key of its subscribers' copies.
+    pub(super) is_stub: bool,
     pub(super) state: State,
 }
 
@@ -82,8 +84,16 @@ impl Model {
         }));
         new.window.is_some()
             && !holders.is_empty()
-            && (holders.iter().any(|row| row.state == State::Delivered)
-                || holders.len() == self.subscribers(new.topic).len())
+            && holders.len() == self.subscribers(new.topic).len()
+    }
+
+    /// Frees the dedup key of a new message if its period has ended, as the library does.
+    pub(super) fn free_key(&mut self, new: &Row) {
+        for row in &mut self.rows {
+            if row.repeats(new) && row.window_ends_at.is_some_and(|at| at <= self.now) {
+                row.dedup_key = None;
+            }
+        }
     }
 
     /// Whether a subscriber's earlier copy could be delivered either before or after the fan-out of a message with its dedup key.
@@ -103,27 +113,38 @@ impl Model {
 
     pub(super) fn settle(&mut self) {
         let now = self.now;
-        self.rows
-            .retain(|row| row.forgotten_at.is_none_or(|at| at > now));
+        self.rows.retain(|row| {
+            self.keeps_delivered && !row.is_stub || row.window_ends_at.is_none_or(|at| at > now)
+        });
         for row in std::mem::take(&mut self.rows) {
             let subscribers = self.subscribers(row.topic);
-            if row.copy_for.is_some() || row.due_at > now || subscribers.is_empty() {
+            if row.copy_for.is_some() || row.is_stub || row.due_at > now || subscribers.is_empty() {
                 self.rows.push(row);
                 continue;
             }
             for reader in subscribers {
-                let copy = Row {
+                let mut copy = Row {
                     copy_for: Some(reader),
+                    window: None,
                     ..row.clone()
                 };
-                for earlier in &mut self.rows {
-                    let yields = copy.ends_with_delivery || earlier.state == State::Dead;
-                    if yields && earlier.repeats(&copy) {
-                        earlier.dedup_key = None;
-                    }
+                let holder = self.rows.iter().find(|earlier| earlier.repeats(&copy));
+                if holder
+                    .is_some_and(|holder| holder.state != State::Dead && !row.ends_with_delivery)
+                {
+                    continue;
                 }
-                self.publish(copy);
+                if holder.is_some() || row.window.is_some() {
+                    copy.dedup_key = None;
+                }
+                self.rows.push(copy);
             }
+            self.rows.extend(row.window.map(|window| Row {
+                is_stub: true,
+                state: State::Delivered,
+                window_ends_at: Some(now + window),
+                ..row
+            }));
         }
         let mut blocked = BTreeSet::new();
         for mut row in std::mem::take(&mut self.rows) {
@@ -155,16 +176,16 @@ impl Model {
         }
         row.state = State::Delivered;
         row.dedup_key = row.dedup_key.filter(|_| !row.ends_with_delivery);
-        row.forgotten_at = row
-            .window
-            .filter(|_| !self.keeps_delivered)
-            .map(|window| self.now + window);
+        row.window_ends_at = row.window.map(|window| self.now + window);
         let key = row.key.expect("an erased row does not wait");
         add(&mut self.delivered, reader, row.topic, key, row.number);
     }
 
     pub(super) fn cancel(&mut self, number: usize) -> Cancellation {
-        let rows = Vec::from_iter(self.rows.iter().filter(|row| row.number == number));
+        let mut rows = Vec::from_iter(self.rows.iter().filter(|row| row.number == number));
+        if rows.len() > 1 {
+            rows.retain(|row| !row.is_stub);
+        }
         let Some(first) = rows.first() else {
             return Cancellation::Gone;
         };

@@ -179,7 +179,8 @@ impl<'d> Service<'d> {
                 ends_with_delivery: !is_sql && window.is_none(),
                 due_at,
                 expires_at: expiry.map(|after| due_at + after),
-                forgotten_at: None,
+                window_ends_at: None,
+                is_stub: false,
                 state: State::Waiting,
             };
             let (is_old, is_sealed) = (self.rng.one_in(3), self.rng.one_in(3));
@@ -209,6 +210,7 @@ impl<'d> Service<'d> {
                 publication = publication.dedup_key(key, minutes(row.window.unwrap_or(0)));
             }
             let published = publication.publish(&mut tx).await.expect("publishes");
+            self.model.free_key(&row);
             // With snapshot isolation, a publisher does not look at the copies.
             let is_held = self.model.is_held(&row) && !db.has_snapshot_isolation().await;
             let is_new = !is_held && self.model.publish(row);
@@ -288,8 +290,17 @@ impl<'d> Service<'d> {
                 _ => Some((story.topic, State::Waiting)),
             });
             let rows = self.model.rows.iter().filter(|row| row.number == number);
-            let expected = BTreeSet::from_iter(rows.map(|row| (row.name(), row.state)));
-            assert_eq!(BTreeSet::from_iter(shown), expected, "message {number}");
+            let mut expected = BTreeSet::from_iter(rows.clone().map(|row| (row.name(), row.state)));
+            let mut shown = BTreeSet::from_iter(shown);
+            // A stub is shown only if nothing else is left of the message.
+            if let Some(stub) = rows.into_iter().find(|row| row.is_stub) {
+                let stub = (stub.name(), stub.state);
+                expected.remove(&stub);
+                if expected.is_empty() {
+                    shown.remove(&stub);
+                }
+            }
+            assert_eq!(shown, expected, "message {number}");
         }
     }
 }

@@ -1,19 +1,19 @@
-//! Dedup keys and `replace` on topics with subscribers: one subscriber's copy never keeps a message from another.
+//! Dedup keys and `replace` on topics with subscribers: a message goes to all of them or to none, unless its key is from plain SQL.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use outbox::{
     Delivery, HandlerError, State,
-    operator::{Cancellation, MessageRef, MessageState},
+    operator::{Cancellation, MessageRef, MessageState, Rescheduling, Standing},
     publish::Fate,
     testing::Kit,
 };
 use outbox_tests::{
-    Db, Gate, Recorder, on_every_database,
+    Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{Step, Task},
     relay,
     team::{ALL, Mailer, Team, once},
-    wait::secs,
+    wait::{LONG, secs},
 };
 
 use crate::support::{all_delivered, drained, insert, names, pause, resume, rows_at};
@@ -22,9 +22,10 @@ on_every_database! {
     all: [
         a_dead_letter_keeps_no_message_from_its_subscriber,
         a_period_of_zero_skips_nobody,
-        a_period_skips_only_the_subscribers_whose_copy_is_not_dead,
+        a_dead_copy_does_not_end_the_period,
         a_publish_within_the_period_is_a_duplicate,
-        a_delivered_copy_keeps_no_message_from_another_subscriber,
+        the_unnamed_handler_sees_the_published_id,
+        a_key_with_a_period_names_the_copies,
         a_key_from_plain_sql_applies_to_each_subscriber,
         a_replacement_supersedes_the_waiting_copies,
         a_replacement_supersedes_a_copy_that_is_in_flight,
@@ -37,6 +38,7 @@ on_every_database! {
         a_copy_that_its_handler_has_locked_delays_no_other_message,
         a_locked_copy_of_an_ordered_topic_does_not_stop_the_fan_out,
     ],
+    snapshots: [a_repeat_is_a_duplicate_at_any_isolation_level],
 }
 
 const HOUR: Duration = secs(3_600);
@@ -121,7 +123,8 @@ async fn a_period_of_zero_skips_nobody(db: Db) {
         assert_eq!(publish(&db, "second", Duration::ZERO).await, Fate::New);
         pause(&db, "lab.task").await;
         drained(&relay).await;
-        assert_eq!(db.count("dedup_key IS NOT NULL AND attempts = 0").await, 3);
+        // The earlier copy keeps the key.
+        assert_eq!(db.count("dedup_key IS NOT NULL AND attempts = 0").await, 2);
         resume(&db, "lab.task").await;
         finish(&db, &team).await;
         let mut expected = all_got(&["first", "second"]);
@@ -130,29 +133,22 @@ async fn a_period_of_zero_skips_nobody(db: Db) {
     }
 }
 
-async fn a_period_skips_only_the_subscribers_whose_copy_is_not_dead(db: Db) {
-    for (member, other) in NAMED_AND_UNNAMED
-        .into_iter()
-        .zip(["lab.task@", "lab.task@mailer"])
-    {
+async fn a_dead_copy_does_not_end_the_period(db: Db) {
+    for member in NAMED_AND_UNNAMED {
         let team = team_with(member, dies);
-        let relay = relay!(db, ALL, team);
-        for paused in [other, "lab.task@search"] {
-            pause(&db, paused).await;
+        let kit = Kit::new(relay!(db, ALL, team));
+        for (name, is_new) in [("first", true), ("repeat", false), ("second", true)] {
+            assert_eq!(publish(&db, name, HOUR).await == Fate::New, is_new);
+            kit.drain().await.expect("drains");
+            kit.advance(HOUR / 2).await.expect("advances");
         }
-        for name in ["first", "second"] {
-            assert_eq!(publish(&db, name, HOUR).await, Fate::New);
-            drained(&relay).await;
-        }
-        for paused in [other, "lab.task@search"] {
-            resume(&db, paused).await;
-        }
-        drained(&relay).await;
-        let mut expected = all_got(&["first"]);
-        expected[member] = once(&["first", "second"]);
-        assert_eq!(team.starts(), expected);
+        assert_eq!(team.starts(), all_got(&["first", "second"]));
         db.execute("DELETE FROM outbox").await;
     }
+}
+
+async fn a_repeat_is_a_duplicate_at_any_isolation_level(db: Db) {
+    a_publish_within_the_period_is_a_duplicate(db).await;
 }
 
 async fn a_publish_within_the_period_is_a_duplicate(db: Db) {
@@ -161,13 +157,12 @@ async fn a_publish_within_the_period_is_a_duplicate(db: Db) {
     let task = Task::named("first");
     let keyed = |key| task.publication().dedup_key(key, HOUR);
     let id = db.publish(&keyed("key")).await.id;
-    // With snapshot isolation, a publisher does not look at the copies, and the fan-out drops the repeat.
-    let is_told = !db.has_snapshot_isolation().await;
     pause(&db, "lab.task").await;
-    for state in [MessageState::Pending, MessageState::Delivered] {
+    let state = MessageState::Delivered;
+    for _ in 0..2 {
         kit.drain().await.expect("drains");
         let fate = publish(&db, "repeated", HOUR).await;
-        assert_eq!(fate == Fate::Duplicate { id, state }, is_told, "{fate:?}");
+        assert_eq!(fate, Fate::Duplicate { id, state });
         let mut tx = db.begin().await;
         let batch = [keyed("key"), keyed("other")];
         let published = db.outbox().publish_all(batch, &mut tx).await;
@@ -179,25 +174,88 @@ async fn a_publish_within_the_period_is_a_duplicate(db: Db) {
     }
     assert_eq!(team.starts(), all_got(&["first"]));
 
-    // The period has ended for the others, while `mailer` still has its copy.
+    // The period has ended, although `mailer` still has its copy.
     finish(&db, &team).await;
     assert_eq!(publish(&db, "second", HOUR).await, Fate::New);
     kit.drain().await.expect("drains");
-    let mut expected = all_got(&["first", "second"]);
-    expected[0] = once(&["first"]);
-    assert_eq!(team.starts(), expected);
+    assert_eq!(team.starts(), all_got(&["first", "second"]));
 }
 
-async fn a_delivered_copy_keeps_no_message_from_another_subscriber(db: Db) {
-    let team = team_with(0, dies);
-    let relay = relay!(db, ALL, team; keep_delivered(true));
-    for name in ["first", "second"] {
-        assert_eq!(publish(&db, name, HOUR).await, Fate::New);
+async fn the_unnamed_handler_sees_the_published_id(db: Db) {
+    let shared = db.clone();
+    let plain = Recorder::new(move |call| {
+        let db = shared.clone();
+        async move {
+            let mut tx = db.begin().await;
+            call.delivery.settle_in(&mut tx).await?;
+            Ok(tx.try_commit().await?)
+        }
+    });
+    let team = Team {
+        plain,
+        ..Team::succeeding()
+    };
+    let relay = relay!(db, ALL, team);
+    let id = db
+        .publish(&Task::named("first").publication().dedup_key("key", HOUR))
+        .await
+        .id;
+    assert_eq!(drained(&relay).await.delivered, 3);
+    let delivery = team.plain.calls().remove(0).delivery;
+    assert_eq!((delivery.id(), delivery.message_id()), (id, id));
+    assert!(delivery.headers().is_empty());
+}
+
+async fn a_key_with_a_period_names_the_copies(db: Db) {
+    let relay = relay!(db, ALL, Team::succeeding());
+    let outbox = db.outbox();
+    pause(&db, "lab.task").await;
+    let id = db
+        .publish(&Task::named("first").publication().dedup_key("key", HOUR))
+        .await
+        .id;
+    drained(&relay).await;
+    let of_mailer = || MessageRef::dedup_key_of("lab.task@mailer", "key");
+    for message in [id.into(), MessageRef::dedup_key::<Task>("key"), of_mailer()] {
+        let story = each!(db, pool => outbox.story(pool, message).await);
+        let story = story.expect("reads").expect("exists");
+        assert!(
+            matches!(story.standing, Standing::Paused { .. }),
+            "{story:?}"
+        );
+        assert_eq!(
+            (
+                story.message_id,
+                story.dedup_key.as_deref(),
+                story.copies.len()
+            ),
+            (id, Some("key"), 3)
+        );
+    }
+    let contents = each!(db, pool => outbox.contents(pool, id).await).expect("reads");
+    assert!(contents.expect("exists").payload.contains("first"));
+
+    let is_delayed = format!(
+        "state = 'pending' AND available_at > {}",
+        db.ahead(HOUR / 2)
+    );
+    for (message, delayed) in [(of_mailer(), 1), (id.into(), 3)] {
+        let mut tx = db.begin().await;
+        let outcome = outbox.reschedule(message, HOUR, &mut tx).await;
+        assert_eq!(outcome.expect("answers"), Rescheduling::Rescheduled);
+        tx.commit().await;
+        assert_eq!(db.count(&is_delayed).await, delayed);
+    }
+    // Each kind of cancel frees the key.
+    for message in [MessageRef::dedup_key::<Task>("key"), of_mailer()] {
+        let mut tx = db.begin().await;
+        let outcome = outbox.cancel(message, &mut tx).await;
+        assert_eq!(outcome.expect("answers"), Cancellation::Cancelled);
+        tx.commit().await;
+        assert_eq!(db.count("1 = 1").await, 0);
+        assert_eq!(publish(&db, "again", HOUR).await, Fate::New);
         drained(&relay).await;
     }
-    let mut expected = all_got(&["first"]);
-    expected[0] = once(&["first", "second"]);
-    assert_eq!(team.starts(), expected);
 }
 
 async fn a_key_from_plain_sql_applies_to_each_subscriber(db: Db) {
@@ -233,8 +291,12 @@ async fn a_replacement_supersedes_the_waiting_copies(db: Db) {
         let mut expected = all_got(&["first", "second"]);
         expected[1] = once(&["second"]);
         assert_eq!(team.starts(), expected);
-        assert_eq!(db.count("1 = 1").await, 0);
+        assert_eq!(db.count("state <> 'delivered'").await, 0);
     }
+}
+
+async fn copies_delivered(db: &Db) {
+    eventually(LONG, || db.count("state <> 'delivered'"), |left| *left == 0).await;
 }
 
 /// A team whose `mailer` fails on the message `first` once the gate opens.
@@ -264,9 +326,9 @@ async fn a_replacement_supersedes_a_copy_that_is_in_flight(db: Db) {
     replace(&db, "first", Duration::ZERO).await;
     team.mailer.0.started(1).await;
     replace(&db, "second", Duration::ZERO).await;
-    team.mailer.0.started(2).await;
+    team.search.0.started(2).await;
     gate.open();
-    all_delivered(&db).await;
+    copies_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(names(&team.mailer.0), ["first", "second"]);
 }
@@ -342,9 +404,9 @@ async fn a_copy_that_its_handler_has_locked_delays_no_other_message(db: Db) {
     assert_eq!(team.mailer.0.started(2).await[1].name, "other");
     // The handler's transaction fails, so its copy still has to be superseded.
     tx.rollback().await;
-    team.mailer.0.started(3).await;
+    team.search.0.started(3).await;
     gate.open();
-    all_delivered(&db).await;
+    copies_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(names(&team.mailer.0), ["first", "other", "second"]);
 }

@@ -344,7 +344,10 @@ async fn retained_messages_are_replayed_once(db: Db) {
     };
     publish("keyed", 0).await;
     drained(&keeping).await;
-    assert_eq!(db.count("state = 'delivered'").await, 12);
+    assert_eq!(
+        db.count("state = 'delivered' AND subscriber <> ''").await,
+        12
+    );
     db.publish(&Task::named("waits")).await;
     assert!(pause(&db, "lab.task@search").await);
     drained(&relay).await;

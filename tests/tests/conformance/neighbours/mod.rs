@@ -6,6 +6,7 @@ mod logical_replica;
 mod mysql_locks;
 mod mysql_settings;
 mod mysql_snapshots;
+mod relay_locks;
 mod restores;
 mod sqlite;
 

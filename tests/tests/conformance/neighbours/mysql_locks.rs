@@ -223,10 +223,10 @@ static MAILER: outbox::Router<Recorder> = outbox::router![mail];
 async fn a_fan_out_of_a_duplicate_does_not_wait_for_the_subscribers_handler(db: Db) {
     let (gate, recorder) = Recorder::gated();
     let relay = relay!(db, MAILER, recorder).spawn();
-    commit_key(&db, "key").await;
+    insert(&db, "first", &[("dedup_key", "'key'")]).await;
     let (call, mut tx) = (recorder.started(1).await.remove(0), db.begin().await);
     call.delivery.settle_in(&mut tx).await.expect("settles");
-    // Plain SQL does not look at the copies, so the fan-out has to drop the repeat.
+    // A key without a period leaves no stub, so the fan-out has to drop the repeat.
     insert(&db, "repeated", &[("dedup_key", "'key'")]).await;
     rows_at(&db, "lab.task", 0).await;
     tx.commit().await;

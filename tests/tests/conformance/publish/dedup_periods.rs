@@ -22,7 +22,7 @@ on_every_database! {
         a_publish_that_duplicates_the_handled_message_fails,
         a_publish_that_duplicates_a_message_of_the_handled_batch_fails,
     ],
-    sqlite: [a_handler_may_duplicate_other_messages_and_its_own_id, an_invalid_period_is_rejected],
+    sqlite: [blocking_code_is_part_of_its_handler, a_handler_may_duplicate_other_messages_and_its_own_id, an_invalid_period_is_rejected],
 }
 
 const DAY: Duration = secs(86_400);
@@ -141,15 +141,13 @@ async fn assert_died_of_its_own_key(db: &Db) {
 }
 
 async fn a_publish_that_duplicates_the_handled_message_fails(db: Db) {
-    let mut cases = vec![
+    let cases = [
         (TASKS, Duration::ZERO, false),
         (TASKS, DAY, false),
         (TASKS, DAY, true),
+        (SUBSCRIBED, DAY, false),
+        (SUBSCRIBED, DAY, true),
     ];
-    // With snapshot isolation, a publisher does not look at the copies.
-    if !db.has_snapshot_isolation().await {
-        cases.extend([(SUBSCRIBED, DAY, false), (SUBSCRIBED, DAY, true)]);
-    }
     for (router, period, settles) in cases {
         let period = Some(period);
         assert_eq!(Chain { period, settles }.run(&db, router, false).await, [1]);
@@ -171,6 +169,24 @@ static BATCHES: Router<Db> = outbox::router![remind_all];
 async fn a_publish_that_duplicates_a_message_of_the_handled_batch_fails(db: Db) {
     assert!(is_new(&db, Duration::ZERO).await);
     drained(&relay!(db, BATCHES, db)).await;
+    assert_died_of_its_own_key(&db).await;
+}
+
+async fn blocking_code_is_part_of_its_handler(db: Db) {
+    assert!(is_new(&db, DAY).await);
+    let shared = db.clone();
+    let recorder = Recorder::new(move |call| {
+        let (db, runtime) = (shared.clone(), tokio::runtime::Handle::current());
+        let chain = Chain {
+            period: Some(DAY),
+            settles: true,
+        };
+        let published = call.delivery.spawn_blocking(move |delivery| {
+            runtime.block_on(chain.publish(&db, Some((1, &delivery))))
+        });
+        async move { published.await? }
+    });
+    drained(&relay!(db, TASKS, recorder)).await;
     assert_died_of_its_own_key(&db).await;
 }
 

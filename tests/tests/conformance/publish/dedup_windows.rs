@@ -137,7 +137,7 @@ async fn subscribers_get_a_message_once_and_a_replay_skips_it(db: Db) {
     assert_eq!(replay.expect("replays"), 0);
     drained(&relay).await;
     assert_eq!(recorder.calls().len(), 2);
-    holds_nothing(&db, 2).await;
+    holds_nothing(&db, 1).await;
 }
 
 async fn a_cancel_and_an_erasure_free_the_key(db: Db) {

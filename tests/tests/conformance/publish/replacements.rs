@@ -17,7 +17,7 @@ use outbox_tests::{
     wait::{LONG, secs},
 };
 
-use crate::support::{all_delivered, delivered, drained, names, row};
+use crate::support::{all_delivered, drained, names, row};
 
 on_every_database! {
     all: [
@@ -172,7 +172,7 @@ async fn a_message_that_fails_after_it_is_superseded_is_not_retried(db: Db) {
     replace_by(&db, "old").await;
     let relay = relay!(db, TASKS, recorder).spawn();
     recorder.started(1).await;
-    delivered(&db, replace_by(&db, "new").await.id()).await;
+    replace_by(&db, "new").await;
     gate.open();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");

@@ -13,6 +13,7 @@ mod released;
 mod released_programs;
 mod shop;
 mod status;
+mod stored_keys;
 mod take_over;
 mod take_over_shapes;
 mod take_over_times;

@@ -2,7 +2,7 @@
 
 use outbox::{
     Outbox,
-    driver::{Answering, Dialect, Driver},
+    driver::{Answering, Dialect, Driver, DriverError},
     operator::Role,
     publish::{Enlist, Enlisted, Fate, Publication},
 };
@@ -72,10 +72,10 @@ impl Driver for ByText<'_> {
         macro_rules! ask {
             ($tx:expr, $parameter:expr) => {{
                 let query = sqlx::query(AssertSqlSafe(sql.to_owned())).bind($parameter);
-                let rows = query
-                    .fetch_all(&mut **$tx)
-                    .await
-                    .expect("the statement runs");
+                let rows = query.fetch_all(&mut **$tx).await.map_err(|error| {
+                    let code = error.as_database_error().and_then(|error| error.code());
+                    DriverError::new(code.map(String::from), error)
+                })?;
                 Ok(rows.iter().map(|row| row.get_unchecked(0)).collect())
             }};
         }
@@ -134,17 +134,26 @@ async fn a_publisher_can_use_every_option(db: Db) {
     publisher.publish_all(&unique).await;
     expect_new(&publisher, &outbox, &unique, false).await;
 
-    // The copy for the handler without a name stays, and holds the id or the key.
+    // The copy for the handler without a name holds the id, and the published row the key.
     record_an_unnamed_handler(&db).await;
     drained(&relay!(db, MAILER, Team::succeeding())).await;
-    assert_eq!(db.count("subscriber = ''").await, 0);
-    if db.has_snapshot_isolation().await {
-        // There, `publish` does not look for a key that only copies hold.
-        expect_new(&publisher, &outbox, &unique[..1], false).await;
-        expect_new(&publisher, &outbox, &unique[1..], true).await;
-    } else {
-        expect_new(&publisher, &outbox, &unique, false).await;
-    }
+    assert_eq!(db.count("subscriber = '' AND state = 'pending'").await, 0);
+    expect_new(&publisher, &outbox, &unique, false).await;
+
+    // The role may not free a key whose period has ended, and its transaction continues.
+    db.execute(&format!(
+        "UPDATE outbox SET remembered_until = {} WHERE dedup_key IS NOT NULL",
+        db.ago(secs(1))
+    ))
+    .await;
+    let mut tx = publisher.begin().await;
+    let repeat = outbox
+        .publish(&unique[1], &mut tx)
+        .await
+        .expect("publishes");
+    assert!(repeat.is_duplicate() || matches!(db, Db::Mysql(_)));
+    outbox.publish(&task, &mut tx).await.expect("publishes");
+    tx.commit().await;
 
     if let Db::Postgres(_) = db {
         let call =

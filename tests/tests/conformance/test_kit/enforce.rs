@@ -283,11 +283,11 @@ async fn duplicates_replacements_and_batches_count(db: Db) {
         .id(id)
         .publish(&mut tx)
         .await
-        .expect("is a duplicate of the copy");
+        .expect("is a duplicate");
     tx.commit().await;
     assert_eq!(
         (
-            db.count("true").await,
+            db.count("state = 'pending'").await,
             db.count("subscriber = 'audit'").await
         ),
         (1, 1)

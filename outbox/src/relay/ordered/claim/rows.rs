@@ -119,7 +119,8 @@ impl LaneClaims<'_> {
         served.limiter.demand.end_wait();
         let mut claimed = Claimed {
             is_cut: self.admission.budgets[ordered.first]
-                .claimed(rows.iter().map(|it| it.row.bytes()), claim.bytes),
+                .claimed(rows.iter().map(|it| it.row.bytes()), claim.bytes)
+                || rows.last().is_some_and(|last| last.ends_early),
             ..Claimed::default()
         };
         let mut last = [None; LANES];

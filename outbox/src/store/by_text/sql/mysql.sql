@@ -100,14 +100,14 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 
 -- name: find_by_id
 -- Binds `[id]`. The locking read returns the current row, regardless of the transaction's snapshot.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_seen
 -- Binds `[id, dedup_key, subscriber]`. The row may have lost its key, or got a subscriber, since the snapshot.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -117,7 +117,7 @@ WHERE o.dedup_key = CAST(asked.dedup_key AS BINARY)
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
@@ -130,7 +130,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 -- Binds `[published id, 1 if the call has a dedup key]`. Only the outer query locks, because a locking read of the index `copies` could
 -- lock the gap into which all publishers insert. The LIMIT keeps the server from merging the two queries. With snapshot isolation, a call
 -- with a dedup key reads nothing here, and continues with `find_new_copies`.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM (SELECT copy.id FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', has_dedup_key INT PATH '$[1]')) AS asked
     STRAIGHT_JOIN `outbox` AS copy FORCE INDEX (copies) ON copy.message_id = UNHEX(asked.id)
     WHERE NOT (asked.has_dedup_key AND {{has_snapshot_isolation}}) LIMIT 1000000) AS seen
@@ -144,7 +144,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id);
 
 -- name: find_new_copies
 -- Binds `[published id]`. Also finds the copies that are newer than the transaction's snapshot.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
@@ -152,7 +152,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.i
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`. The join also locks the gap after the key. So the subquery first reads the key's first entry, which is the
 -- published row only if there is no copy.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
+SELECT {{locked_row}} AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
@@ -187,12 +187,16 @@ WHERE o.state = 'pending';
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`, and locks the row. It goes by the id, so that it locks no gap of the index `dedup`.
--- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed, the message whose copies it stands for or has replaced]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
-    CASE WHEN o.state = 'delivered' THEN 'delivered' WHEN o.state <> 'pending' OR o.lane > 0 THEN 'other'
-        WHEN o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
+    CASE WHEN o.state = 'delivered' AND o.late_replacements >= 1000 AND o.message_id IS NULL THEN 'stub'
+        WHEN o.state = 'delivered' THEN 'delivered' WHEN o.state = 'dead' OR o.lane > 0 THEN 'other'
+        WHEN o.state = 'processing' THEN 'running'
+        WHEN o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
     TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6)),
-    IF(o.sealed, 1, 0)) AS CHAR) AS answer
+    IF(o.sealed, 1, 0),
+    LOWER(HEX(CASE WHEN o.message_id IS NOT NULL THEN NULL WHEN o.copies IS NOT NULL THEN o.id
+        WHEN o.attempts = 0 AND o.unsettled = 0 THEN o.follows END))) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', id CHAR(32) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 WHERE o.dedup_key = CAST(asked.dedup_key AS BINARY) AND o.subscriber = ''
@@ -212,6 +216,35 @@ SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payl
         IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at)),
     o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = 1000
 WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL;
+
+-- name: follow
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', earlier CHAR(32) PATH '$[1]', waits INT PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.follows = UNHEX(asked.earlier), o.unsettled = asked.waits, o.leased_until = IF(asked.waits, UTC_TIMESTAMP(6), NULL)
+WHERE o.state = 'pending' AND o.attempts = 0;
+
+-- name: drop_stub
+-- Binds `[id]`.
+DELETE o FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.state = 'delivered' AND o.subscriber = '';
+
+-- name: stub_in_snapshot
+-- Binds `[id]`. If the snapshot has the stub, it also has the copies. With snapshot isolation, this reads nothing.
+SELECT LOWER(HEX(o.id)) AS answer FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.state = 'delivered' AND NOT {{has_snapshot_isolation}};
+
+-- name: free_ended
+-- Binds `[[id, topic, dedup_key], ...]` of delivered rows, which the transaction has locked. Returns those whose period has ended. An UPDATE
+-- could not say which rows it has changed, so `free_dedup_key` follows.
+SELECT LOWER(HEX(o.id)) AS answer FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.state = 'delivered'
+    AND IF(o.dedup_window_ms IS NULL, o.remembered_until IS NOT NULL, IFNULL(o.remembered_until, IFNULL(o.settled_at, o.created_at)
+        + INTERVAL LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * 1000 MICROSECOND) <= UTC_TIMESTAMP(6))
+/*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: free_dedup_key
 -- Binds `[id]`.

@@ -76,7 +76,7 @@ RETURNING o.id::text AS answer;
 -- Binds `[id]`. Waits if the row is locked, and then holds the lock, so that the reported state stays true until the caller's
 -- transaction ends. A pending row that still has a token after `from_lanes` is in flight.
 SELECT json_build_array(id, CASE WHEN state = 'pending' AND fencing_token IS NOT NULL THEN 'processing' ELSE state END,
-    lane, message_id, copies, attempts)::text AS answer
+    lane, message_id, copies, attempts, unsettled, follows, late_replacements)::text AS answer
 FROM "public"."outbox"
 WHERE id = ($1::text::json->>0)::uuid
 FOR UPDATE;
@@ -84,7 +84,7 @@ FOR UPDATE;
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
 SELECT json_build_array(id, CASE WHEN state = 'pending' AND fencing_token IS NOT NULL THEN 'processing' ELSE state END,
-    lane, message_id, copies, attempts)::text AS answer
+    lane, message_id, copies, attempts, unsettled, follows, late_replacements)::text AS answer
 FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C"
     AND subscriber = ($1::text::json->>2) COLLATE "C"
@@ -92,14 +92,16 @@ FOR UPDATE;
 
 -- name: find_copies
 -- Binds `[published id]`.
-SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements)::text AS answer
+FROM "public"."outbox"
 WHERE message_id = ($1::text::json->>0)::uuid
 ORDER BY subscriber
 FOR UPDATE;
 
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`.
-SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements)::text AS answer
+FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C" AND subscriber > ''
 ORDER BY subscriber
 FOR UPDATE;
@@ -123,12 +125,16 @@ RETURNING o.id::text AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`, and locks the row. Only MySQL uses the id.
--- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed, the message whose copies it stands for or has replaced]`.
 SELECT json_build_array(id,
-    CASE WHEN state = 'delivered' THEN 'delivered' WHEN state <> 'pending' OR lane > 0 THEN 'other'
-        WHEN attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
+    CASE WHEN state = 'delivered' AND late_replacements >= 1000 AND message_id IS NULL THEN 'stub'
+        WHEN state = 'delivered' THEN 'delivered' WHEN state = 'dead' OR lane > 0 THEN 'other'
+        WHEN state = 'processing' THEN 'running'
+        WHEN attempts = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
     (extract(epoch FROM clock_timestamp() - available_at) * 1000000)::bigint,
-    sealed::int)::text AS answer
+    sealed::int,
+    CASE WHEN message_id IS NOT NULL THEN NULL WHEN copies IS NOT NULL THEN id WHEN attempts = 0 AND unsettled = 0 THEN follows END
+)::text AS answer
 FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C" AND subscriber = ''
 FOR UPDATE;
@@ -145,6 +151,36 @@ FROM (SELECT row, CASE WHEN row->>9 IS NOT NULL
     FROM (SELECT $1::text::jsonb AS row) AS message) AS asked
 WHERE o.id = (row->>0)::uuid AND o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL
 RETURNING o.id::text AS answer;
+
+-- name: follow
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+UPDATE "public"."outbox"
+SET follows = ($1::text::json->>1)::uuid, unsettled = ($1::text::json->>2)::int,
+    leased_until = CASE WHEN $1::text::json->>2 = '1' THEN clock_timestamp() END
+WHERE id = ($1::text::json->>0)::uuid AND state || '' = 'pending' AND attempts = 0
+RETURNING id::text AS answer;
+
+-- name: drop_stub
+-- Binds `[id]`.
+DELETE FROM "public"."outbox" AS o WHERE o.id = ($1::text::json->>0)::uuid AND o.state || '' = 'delivered' AND o.subscriber || '' = ''
+RETURNING o.id::text AS answer;
+
+-- name: copies_first
+-- Binds `[id, topic, dedup_key]`. Locks the copies that the published row stands for or has replaced. A handler that chains reminders
+-- locks its copy and then that row, so any other order could deadlock with it.
+SELECT id::text AS answer FROM "public"."outbox"
+WHERE message_id = (SELECT CASE WHEN copies IS NOT NULL THEN id ELSE follows END FROM (
+        SELECT id, copies, follows FROM "public"."outbox" WHERE id = ($1::text::json->>0)::uuid
+        UNION ALL
+        SELECT id, copies, follows FROM "public"."outbox"
+        WHERE topic = ($1::text::json->>1) COLLATE "C" AND dedup_key = ($1::text::json->>2) COLLATE "C" AND subscriber = ''
+    ) AS published LIMIT 1)
+ORDER BY subscriber
+FOR UPDATE;
+
+-- name: free_ended
+-- Binds `[[id, topic, dedup_key], ...]` of delivered rows. Frees the keys whose period has ended, and returns the ids of those rows.
+SELECT row->>0 AS answer FROM jsonb_array_elements($1::text::jsonb) AS taken (row) WHERE "public"."outbox_free_key"(row->>1, row->>2);
 
 -- name: free_dedup_key
 -- Binds `[id]`.

@@ -42,22 +42,22 @@ CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_copies" ON o.message_id = mes
 -- Binds `[id]`. This is an UPDATE so that it takes the file's write lock. The reported state then stays true until the caller's
 -- transaction ends.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET attempts = attempts WHERE id = ?1->>0
-RETURNING json_array(id, state, lane, message_id, copies, attempts) AS answer;
+RETURNING json_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements) AS answer;
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
 UPDATE "main"."outbox" INDEXED BY "outbox_dedup_keys" SET attempts = attempts
 WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber = ?1->>2
-RETURNING json_array(id, state, lane, message_id, copies, attempts) AS answer;
+RETURNING json_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements) AS answer;
 
 -- name: find_copies
 -- Binds `[published id]`. The preceding statement has taken the file's write lock.
-SELECT json_array(id, state, lane, message_id, copies, attempts) AS answer
+SELECT json_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = ?1->>0;
 
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`.
-SELECT json_array(id, state, lane, message_id, copies, attempts) AS answer
+SELECT json_array(id, state, lane, message_id, copies, attempts, unsettled, follows, late_replacements) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber > '';
 
 -- name: cancel
@@ -78,11 +78,14 @@ RETURNING id AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key, id]`. Only MySQL uses the id. The preceding INSERT has taken the file's write lock.
--- Returns `[id, stage, microseconds since it is due, 1 if it is sealed]`.
+-- Returns `[id, stage, microseconds since it is due, 1 if it is sealed, the message whose copies it stands for or has replaced]`.
 SELECT json_array(id,
-    CASE WHEN state = 'delivered' THEN 'delivered' WHEN state <> 'pending' OR lane > 0 THEN 'other'
-        WHEN attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
-    (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - available_at) * 1000, sealed <> 0) AS answer
+    CASE WHEN state = 'delivered' AND late_replacements >= 1000 AND message_id IS NULL THEN 'stub'
+        WHEN state = 'delivered' THEN 'delivered' WHEN state = 'dead' OR lane > 0 THEN 'other'
+        WHEN state = 'processing' THEN 'running'
+        WHEN attempts = 0 AND redrives = 0 AND settled_at IS NULL THEN 'untried' ELSE 'waiting' END,
+    (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - available_at) * 1000, sealed <> 0,
+    CASE WHEN message_id IS NOT NULL THEN NULL WHEN copies IS NOT NULL THEN id WHEN attempts = 0 AND unsettled = 0 THEN follows END) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber = '';
 
 -- name: replace
@@ -95,6 +98,29 @@ SET version = ?1->>1, key = ?1->>2, payload = ?1->>3, headers = ?1->>4, sealed =
     expires_after_ms = ?1->>7, on_expiry = ?1->>8, late_replacements = 1000
 WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0 AND redrives = 0 AND settled_at IS NULL
 RETURNING id AS answer;
+
+-- name: follow
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET follows = ?1->>1, unsettled = ?1->>2, leased_until = iif(?1->>2, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), NULL)
+WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0
+RETURNING id AS answer;
+
+-- name: drop_stub
+-- Binds `[id]`.
+DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1->>0 AND state = 'delivered' AND subscriber = ''
+RETURNING id AS answer;
+
+-- name: free_ended
+-- Binds `[[id, topic, dedup_key], ...]` of delivered rows. Frees the keys whose period has ended, and returns the ids of those rows.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
+WHERE id IN (SELECT holder.id FROM json_each(?1) AS taken CROSS JOIN "main"."outbox" AS holder INDEXED BY "outbox_dedup_keys"
+        ON holder.topic = taken.value->>1 AND holder.dedup_key = taken.value->>2)
+    AND state = 'delivered'
+    AND iif(dedup_window_ms IS NULL, remembered_until IS NOT NULL,
+        ifnull(remembered_until, ifnull(settled_at, created_at) + dedup_window_ms)
+            <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+RETURNING iif(subscriber = '', id, ifnull(message_id, id)) AS answer;
 
 -- name: free_dedup_key
 -- Binds `[id]`.

@@ -23,6 +23,11 @@ o.id, o.`key`, o.payload, o.headers, o.attempts, {{micros(o.created_at)}}, {{mic
     o.message_id, {{micros(o.expires_from)}}, o.expires_after_ms, o.on_expiry, o.dedup_window_ms,
     IF(o.attempts > 0, JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), ']'))), NULL);
 
+-- name: locked_row
+-- The fields of `Locked` in `by_text/copies.rs`.
+CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts, o.unsettled, LOWER(HEX(o.follows)),
+    o.late_replacements) AS CHAR);
+
 -- name: message_row_columns
 -- The columns of `MessageRow`.
 o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.`key`, o.dedup_key, o.state, o.attempts,
@@ -66,7 +71,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = o.topic AND l.subscriber = o.subscriber AND l.lane = o.lane
 WHERE o.subscriber = ? AND o.lane = listed.lane AND o.blocked_key = listed.blocked_key AND o.state = 'pending' AND o.unsettled = 0
     AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)
-FOR UPDATE /*!80001 OF l, o */;
+FOR UPDATE /*!80001 OF l, o */ <<unless_locked>>;
 
 -- name: route_index
 -- Begins a scan that `lock_first_pending` ends. The conditions between them must select the pending rows of one route.
@@ -221,6 +226,10 @@ o.state = 'pending' AND o.unsettled = 0
 -- name: has_subscribers
 -- Binds a topic and a subscriber. Whether that queue holds published messages, and their topic has subscribers. It takes no locks.
 EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ? AND ? = '');
+
+-- name: is_stub_of_replace
+-- The delivered row keeps a key from `replace` for its subscribers' copies. Only `forget` deletes it, because it looks for those.
+(o.late_replacements >= 1000 AND o.remembered_until IS NOT NULL AND o.dedup_key IS NOT NULL);
 
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.

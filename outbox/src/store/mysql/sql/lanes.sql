@@ -129,8 +129,8 @@ WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND 
 UPDATE `outbox` FORCE INDEX (PRIMARY) SET unsettled = 2 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing';
 
 -- name: group
--- Binds the relay and an order group. Returns what `GroupClaim::cells` reads. The index has the phase after the route, so any row of a
--- queue counts as undelivered.
+-- Binds the relay and an order group. Returns what `GroupClaim::cells` reads. The index has the phase after the route, so any row in a
+-- lane counts as undelivered. Stubs are in no lane.
 SELECT t.topic,
     {{is_paused(t.topic, '')}}
     OR (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = t.topic LIMIT 1)
@@ -138,7 +138,8 @@ SELECT t.topic,
     OR {{lane_may_have_work(t, 0)}},
     (SELECT CAST(BIT_OR(1 << (l.lane - 1)) AS SIGNED) FROM `outbox_lanes` AS l
         WHERE l.topic = t.topic AND l.subscriber = '' AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)),
-    (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = t.topic AND o.subscriber = '' LIMIT 1),
+    (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = t.topic AND o.subscriber = '' AND o.lane > 0 LIMIT 1)
+    OR {{lane_may_have_work(t, 0)}},
     (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = t.topic AND o.subscriber = '(unnamed)' LIMIT 1)
 FROM (SELECT topic, {{ascii('')}} AS subscriber FROM `outbox_topics` WHERE order_group = ?) AS t;
 
@@ -153,8 +154,7 @@ LIMIT ?);
 
 -- name: lock
 -- Locks the listed rows if the relay holds their lanes. The last column says whether the row's retry is still in the future.
--- Waits for a locked row, because skipping it would let the next message of its key overtake it. Also locks the lanes' rows, so that a
--- relay that takes a lane has to wait for this transaction.
+-- Also locks the lanes' rows, so that a relay that takes a lane has to wait for this transaction.
 SELECT {{claimed_columns}}, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.version,
     CAST(IFNULL(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].attempt')), 0) AS SIGNED),
     o.sealed, o.seq, o.retry_at > UTC_TIMESTAMP(6)

@@ -42,3 +42,21 @@ SELECT o.id, o.attempts, o.unsettled, {{bytes}}
 FROM {{rows_by_id(?, listed)}}
 WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_until <= UTC_TIMESTAMP(6)
 FOR UPDATE /*!80001 OF o */ SKIP LOCKED;
+
+-- name: oldest_due
+-- Binds a route, and whether the caller fans out.
+SELECT o.id FROM `outbox` AS o FORCE INDEX (route)
+WHERE {{in_bound_route}} AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
+    AND (?8 OR NOT EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ?1 AND ?2 = ''))
+ORDER BY {{index_order}}
+LIMIT 1;
+
+-- name: oldest_follower
+SELECT o.id FROM `outbox` AS o FORCE INDEX (route)
+WHERE {{in_bound_route}} AND o.phase = 'leased' AND o.attempts = 0 AND o.phase_at <= UTC_TIMESTAMP(6)
+    AND NOT EXISTS (SELECT 1 FROM `outbox_subscribers` WHERE topic = ?1 AND ?2 = '')
+ORDER BY {{index_order}}
+LIMIT 1;
+
+-- name: wait
+SELECT id FROM `outbox` FORCE INDEX (PRIMARY) WHERE id = ?1 FOR UPDATE;

@@ -17,7 +17,7 @@ ORDER BY phase_at LIMIT ?9 FOR UPDATE SKIP LOCKED;
 
 -- name: delivered_purge
 DELETE o FROM {{rows_by_id(?1, listed)}}
-WHERE o.state = 'delivered'
+WHERE o.state = 'delivered' AND {{is_stub_of_replace}} IS NOT TRUE
     AND COALESCE(o.settled_at, o.created_at) <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND);
 
 -- name: delivered_remember
@@ -35,11 +35,20 @@ SET o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE,
 WHERE o.state = 'delivered' AND windowed.ends_at > UTC_TIMESTAMP(6);
 
 -- name: forget_next
--- Takes no locks, because a locking read could lock the gap into which settles insert.
-SELECT id FROM `outbox` FORCE INDEX (remembered) WHERE remembered_until <= UTC_TIMESTAMP(6) ORDER BY remembered_until LIMIT ?1;
+-- Takes no locks, because a locking read could lock the gap into which settles insert. The second column says whether the row is a stub
+-- that the next `replace` needs.
+SELECT o.id, {{is_stub_of_replace}} AND (SELECT 1 FROM `outbox` AS copy FORCE INDEX (copies)
+    WHERE copy.message_id = o.id AND copy.state <> 'delivered' LIMIT 1)
+FROM `outbox` AS o FORCE INDEX (remembered) WHERE o.remembered_until <= UTC_TIMESTAMP(6) ORDER BY o.remembered_until LIMIT ?1;
+
+-- name: remember_longer
+UPDATE {{rows_by_id(?1, listed)}}
+SET o.remembered_until = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(TIMESTAMPDIFF(SECOND, o.available_at, UTC_TIMESTAMP(6)), 10), 86400) SECOND,
+    o.settled_at = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(TIMESTAMPDIFF(SECOND, o.available_at, UTC_TIMESTAMP(6)), 10), 86400) SECOND
+WHERE o.state = 'delivered' AND o.remembered_until <= UTC_TIMESTAMP(6);
 
 -- name: forget
-DELETE o FROM {{rows_by_id(?2, listed)}}
+DELETE o FROM {{rows_by_id(?1, listed)}}
 WHERE o.state = 'delivered' AND o.remembered_until <= UTC_TIMESTAMP(6);
 
 -- name: dead_count

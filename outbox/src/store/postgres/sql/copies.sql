@@ -4,22 +4,38 @@ SELECT topic, subscriber, since FROM "public"."outbox_subscribers"
 WHERE topic = $1 ORDER BY topic, subscriber
 FOR SHARE;
 
--- name: holders
--- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
--- the dead letters. Returns the columns of `Holder`, and takes no locks. OFFSET makes the planner look up one key at a time.
-SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, coalesce(o.late_replacements, 0) >= 1000
-FROM unnest($1::uuid[]) AS asked (id),
-    LATERAL (SELECT id, topic, dedup_key, late_replacements FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o,
-    LATERAL (SELECT id, subscriber, state FROM "public"."outbox"
-        WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier
-WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');
+-- name: keys
+-- Describes the dedup keys of these messages, with a row for each earlier copy that holds the same key. The last column says whether that
+-- copy is dead or past its period. Takes no locks. OFFSET makes the planner look up one key at a time.
+SELECT o.id, o.late_replacements::bigint, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, holder.id, holder.subscriber,
+    holder.state = 'dead' OR holder.remembered_until <= statement_timestamp()
+FROM unnest($1::uuid[]) AS asked (id)
+CROSS JOIN LATERAL (SELECT id, topic, dedup_key, late_replacements, message_id, dedup_window_ms, follows
+    FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o
+LEFT JOIN LATERAL (SELECT id, subscriber, state, remembered_until FROM "public"."outbox"
+    WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS holder ON holder.subscriber <> '';
 
--- name: lock_holders
-SELECT o.id FROM "public"."outbox" AS o WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])))
+-- name: undelivered_copies
+-- Takes no locks.
+SELECT o.id, o.subscriber, asked.id FROM unnest($1::uuid[]) AS asked (id),
+    LATERAL (SELECT id, subscriber, state FROM "public"."outbox" WHERE message_id = asked.id OFFSET 0) AS o
+WHERE o.state <> 'delivered';
+
+-- name: lock_superseded
+-- Returns each copy's id, and that of the running copy: itself, or the one that it follows.
+SELECT o.id, CASE WHEN o.state = 'processing' THEN o.id WHEN o.attempts = 0 AND o.unsettled > 0 THEN o.follows END
+FROM "public"."outbox" AS o WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])))
 FOR UPDATE SKIP LOCKED;
 
+-- name: follow
+-- Binds `[[id of a new copy, id of a running copy], ...]`. See `followers.sql`.
+UPDATE "public"."outbox" AS o SET follows = (pair->>1)::uuid, unsettled = 1, leased_until = statement_timestamp()
+FROM jsonb_array_elements($1::text::jsonb) AS asked (pair)
+WHERE o.id = ANY(ARRAY[(pair->>0)::uuid]) AND o.state || '' = 'pending' AND o.attempts = 0 AND o.lane + 0 = 0;
+
 -- name: free_dedup_keys
-UPDATE "public"."outbox" AS o SET dedup_key = NULL WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])));
+UPDATE "public"."outbox" AS o SET dedup_key = NULL WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])))
+RETURNING o.id;
 
 -- name: take_places
 -- Binds `[[id of a new copy, id of the copy that it supersedes], ...]`. If the earlier copy still waits for its first attempt, the new one
@@ -43,9 +59,9 @@ WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state <> 'delivered';
 
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then three parallel arrays: the original's id, the copy's id, and the subscriber.
--- The last parameter is false if the copies are due now, because the original's due time may be another subscriber's backoff.
--- A replay has no `copies`, and drops the dedup key and its window.
--- A copy is skipped if its subscriber still has its id or its dedup key.
+-- $6 is false if the copies are due now, because the original's due time may be another subscriber's backoff.
+-- $7 says for each copy whether it gets the dedup key and its window.
+-- A replay has no `copies`. A copy is skipped if its subscriber still has its id.
 INSERT INTO "public"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
     dedup_window_ms, source, source_id)
@@ -53,21 +69,22 @@ SELECT asked.copy, asked.subscriber, o.topic, o.lane, o.version, o.sealed, o.sha
     o.headers, CASE WHEN $6 THEN o.available_at ELSE statement_timestamp() END,
     o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), $1,
     timestamptz 'epoch' + $2 * interval '1 microsecond',
-    CASE WHEN $1 IS NOT NULL THEN o.dedup_key END, CASE WHEN $1 IS NOT NULL THEN o.late_replacements END,
-    CASE WHEN $1 IS NOT NULL THEN o.dedup_window_ms END, o.source, o.source_id
-FROM unnest($3::uuid[], $4::uuid[], $5::text[]) AS asked (id, copy, subscriber), LATERAL (
+    CASE WHEN asked.has_key THEN o.dedup_key END, CASE WHEN asked.has_key THEN o.late_replacements END,
+    CASE WHEN asked.has_key THEN o.dedup_window_ms END, o.source, o.source_id
+FROM unnest($3::uuid[], $4::uuid[], $5::text[], $7::boolean[]) AS asked (id, copy, subscriber, has_key), LATERAL (
     SELECT * FROM "public"."outbox" WHERE id = asked.id LIMIT 1
 ) AS o
 WHERE o.erased_at IS NULL AND o.remembered_until IS NULL
 ON CONFLICT DO NOTHING;
 
--- name: drop_repeated
--- The unnamed handler does not get a message if it still has one with the same dedup key.
-DELETE FROM "public"."outbox" AS o
+-- name: to_stub
+-- Like `remember` in `settle.sql`. A key from `replace` has no period, but `forget` in `purge.sql` leaves its stub while copies remain.
+UPDATE "public"."outbox" AS o
+SET state = 'delivered', copies = $2, unsettled = 0, fencing_token = NULL, leased_until = NULL, retry_at = NULL,
+    lane = 0, blocked_key = 0, share = 0, payload = 'null', headers = NULL, errors = '[]', sealed = false,
+    remembered_until = statement_timestamp() + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond',
+    settled_at = statement_timestamp() + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
 WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.subscriber || '' = ''
-    AND (SELECT taken.id FROM "public"."outbox" AS taken
-        WHERE taken.topic = o.topic COLLATE "C" AND taken.dedup_key = o.dedup_key COLLATE "C" AND taken.subscriber = '(unnamed)'
-        LIMIT 1) IS NOT NULL
 RETURNING o.id;
 
 -- name: to_unnamed

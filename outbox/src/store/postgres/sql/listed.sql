@@ -40,3 +40,23 @@ WHERE id = ANY($1::uuid[]) AND unsettled + 0 > 0 AND state IN ('pending', 'proce
     AND leased_until <= statement_timestamp()
 ORDER BY leased_until, id
 FOR UPDATE SKIP LOCKED;
+
+-- name: oldest_due
+-- Binds a route, and whether the caller fans out.
+SELECT o.id FROM "public"."outbox" AS o
+WHERE {{queue_hash_is($1, $2)}}
+    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+    AND {{is_waiting}} AND o.available_at <= statement_timestamp() AND ($8 OR NOT {{has_subscribers}})
+ORDER BY o.available_at, o.seq, o.id
+LIMIT 1;
+
+-- name: oldest_follower
+SELECT o.id FROM "public"."outbox" AS o
+WHERE {{queue_hash_is($1, $2)}}
+    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+    AND o.unsettled > 0 AND o.attempts = 0 AND o.leased_until <= statement_timestamp() AND NOT {{has_subscribers}}
+ORDER BY o.leased_until
+LIMIT 1;
+
+-- name: wait
+SELECT id FROM "public"."outbox" WHERE id = $1 FOR UPDATE;

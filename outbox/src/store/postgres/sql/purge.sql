@@ -36,7 +36,8 @@ WHERE o.ctid = ANY(ARRAY(
         AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
         AND (o.remembered_until IS NULL
             AND coalesce(o.settled_at, o.created_at) + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
-                > statement_timestamp() AND o.dedup_window_ms > 0) IS NOT TRUE;
+                > statement_timestamp() AND o.dedup_window_ms > 0) IS NOT TRUE
+    AND {{is_stub_of_replace}} IS NOT TRUE;
 
 -- name: delivered_remember
 -- Removes the contents of those of the next rows to purge whose dedup window is still open. See `remember` in `settle.sql`.
@@ -59,15 +60,21 @@ WHERE o.id = ANY(ARRAY(
         > statement_timestamp();
 
 -- name: forget_next
-SELECT id FROM "public"."outbox" WHERE remembered_until <= statement_timestamp() ORDER BY remembered_until LIMIT 1;
+-- The second column says whether the row is a stub that the next `replace` needs.
+SELECT o.id, {{is_stub_of_replace}} AND (SELECT true FROM "public"."outbox" AS copy
+    WHERE copy.message_id = o.id AND copy.state || '' <> 'delivered' LIMIT 1)
+FROM "public"."outbox" AS o WHERE o.remembered_until <= statement_timestamp() ORDER BY o.remembered_until LIMIT $1;
+
+-- name: remember_longer
+UPDATE "public"."outbox" AS o
+SET (remembered_until, settled_at) = (SELECT at, at FROM (SELECT statement_timestamp()
+    + LEAST(GREATEST(statement_timestamp() - o.available_at, '10 seconds'), '24 hours') AS at) AS later)
+WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY(ARRAY(SELECT unnest($1::uuid[]))) FOR UPDATE SKIP LOCKED))
+    AND o.state || '' = 'delivered' AND (o.remembered_until <= statement_timestamp()) IS TRUE;
 
 -- name: forget
 DELETE FROM "public"."outbox" AS o
-WHERE o.id = ANY(ARRAY(
-        SELECT id FROM "public"."outbox" WHERE remembered_until <= statement_timestamp()
-        ORDER BY remembered_until
-        LIMIT $1
-        FOR UPDATE SKIP LOCKED))
+WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY(ARRAY(SELECT unnest($1::uuid[]))) FOR UPDATE SKIP LOCKED))
     AND o.state || '' = 'delivered' AND (o.remembered_until <= statement_timestamp()) IS TRUE;
 
 -- name: dead_routes

@@ -2,18 +2,31 @@
 SELECT topic, subscriber, since FROM "main"."outbox_subscribers"
 WHERE topic = ?1 ORDER BY topic, subscriber;
 
--- name: holders
--- Finds the earlier copies that have to give their dedup keys up to these messages: all of them for a key without a period, and otherwise
--- the dead letters. Returns the columns of `Holder`, and takes no locks.
-SELECT o.id, earlier.id, earlier.subscriber, o.late_replacements IS NOT NULL, ifnull(o.late_replacements, 0) >= 1000
+-- name: keys
+-- Describes the dedup keys of these messages, with a row for each earlier copy that holds the same key. The last column says whether that
+-- copy is dead or past its period. Takes no locks.
+SELECT o.id, o.late_replacements, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, holder.id, holder.subscriber,
+    holder.state = 'dead' OR holder.remembered_until <= {{now}}
 FROM json_each(?1) AS asked
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
-CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
-WHERE earlier.subscriber <> '' AND (o.late_replacements IS NOT NULL OR earlier.state = 'dead');
+LEFT JOIN "main"."outbox" AS holder INDEXED BY "outbox_dedup_keys"
+    ON holder.topic = o.topic AND holder.dedup_key = o.dedup_key AND holder.subscriber <> '';
 
--- name: lock_holders
--- The transaction has the file's write lock.
-SELECT value FROM json_each(?1);
+-- name: undelivered_copies
+SELECT o.id, o.subscriber, o.message_id FROM json_each(?1) AS asked
+CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_copies" ON o.message_id = asked.value
+WHERE o.state <> 'delivered';
+
+-- name: lock_superseded
+-- Returns each copy's id, and that of the running copy: itself, or the one that it follows. The transaction has the file's write lock.
+SELECT id, CASE WHEN state = 'processing' THEN id WHEN attempts = 0 AND unsettled > 0 THEN follows END
+FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id IN (SELECT value FROM json_each(?1));
+
+-- name: follow
+-- Binds `[[id of a new copy, id of a running copy], ...]`. See `followers.sql`.
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+SET follows = (SELECT value->>1 FROM json_each(?1) WHERE value->>0 = o.id), unsettled = 1, leased_until = {{now}}
+WHERE o.id IN (SELECT value->>0 FROM json_each(?1)) AND o.state = 'pending' AND o.attempts = 0 AND o.lane = 0;
 
 -- name: free_dedup_keys
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL WHERE id IN (SELECT value FROM json_each(?1));
@@ -39,29 +52,30 @@ UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET expires_after_
 WHERE id IN (SELECT value FROM json_each(?1)) AND state <> 'delivered';
 
 -- name: copy
--- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
+-- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber, 1 if it gets the key], ...]`.
 -- The last parameter is false if the copies are due now, because the original's due time may be another subscriber's backoff.
--- A replay has no `copies`, and drops the dedup key and its window.
--- A copy is skipped if its subscriber still has its id or its dedup key.
+-- A replay has no `copies`. A copy is skipped if its subscriber still has its id.
 INSERT INTO "main"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
     dedup_window_ms, source, source_id)
 SELECT asked.value->>1, asked.value->>2, o.topic, o.lane, o.version, o.sealed, o.share, ifnull(o.seq, o.rowid), o.key, o.payload,
     o.headers, iif(?4, o.available_at, {{now}}),
     o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), ?1,
-    ?2, CASE WHEN ?1 IS NOT NULL THEN o.dedup_key END, CASE WHEN ?1 IS NOT NULL THEN o.late_replacements END,
-    CASE WHEN ?1 IS NOT NULL THEN o.dedup_window_ms END, o.source, o.source_id
+    ?2, CASE WHEN asked.value->>3 THEN o.dedup_key END, CASE WHEN asked.value->>3 THEN o.late_replacements END,
+    CASE WHEN asked.value->>3 THEN o.dedup_window_ms END, o.source, o.source_id
 FROM json_each(?3) AS asked
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value->>0
 WHERE o.erased_at IS NULL AND o.remembered_until IS NULL
 ON CONFLICT DO NOTHING;
 
--- name: drop_repeated
--- The unnamed handler does not get a message if it still has one with the same dedup key.
-DELETE FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
-WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.subscriber = ''
-    AND EXISTS (SELECT 1 FROM "main"."outbox" AS taken INDEXED BY "outbox_dedup_keys"
-        WHERE taken.topic = o.topic AND taken.dedup_key = o.dedup_key AND taken.subscriber = '(unnamed)');
+-- name: to_stub
+-- Like `remember` in `settle.sql`. A key from `replace` has no period, but `forget` in `purge.sql` leaves its stub while copies remain.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET state = 'delivered', copies = ?2, unsettled = 0, fencing_token = NULL, leased_until = NULL, retry_at = NULL,
+    lane = 0, blocked_key = 0, share = 0, payload = 'null', headers = NULL, errors = '[]', sealed = 0,
+    remembered_until = {{now}} + min(max(ifnull(dedup_window_ms, 0), 0), 3155760000000),
+    settled_at = {{now}} + min(max(ifnull(dedup_window_ms, 0), 0), 3155760000000)
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND subscriber = '';
 
 -- name: to_unnamed
 UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"

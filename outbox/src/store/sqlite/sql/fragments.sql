@@ -104,6 +104,10 @@ o.state = 'pending' AND o.unsettled = 0
     OR EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
         WHERE o.topic = <<1>> AND o.subscriber = <<2>> AND o.lane > 0 AND o.state = 'dead'));
 
+-- name: is_stub_of_replace
+-- The delivered row keeps a key from `replace` for its subscribers' copies. Only `forget` deletes it, because it looks for those.
+(o.late_replacements >= 1000 AND o.remembered_until IS NOT NULL AND o.dedup_key IS NOT NULL);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT 1 FROM "main"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND +pause.subscriber IN ('', <<2>>));

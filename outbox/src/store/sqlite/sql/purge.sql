@@ -22,7 +22,7 @@ SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_kept"
         LIMIT ifnull(?9, -1));
 
 -- name: delivered_purge
-DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+DELETE FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (
         SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept"
         WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
@@ -31,7 +31,8 @@ WHERE id IN (
         LIMIT ?9)
     AND (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
         AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8
-    AND (remembered_until IS NULL AND ifnull(settled_at, created_at) + dedup_window_ms > {{now}}) IS NOT TRUE;
+    AND (remembered_until IS NULL AND ifnull(settled_at, created_at) + dedup_window_ms > {{now}}) IS NOT TRUE
+    AND {{is_stub_of_replace}} IS NOT TRUE;
 
 -- name: delivered_remember
 -- Removes the contents of those of the next rows to purge whose dedup window is still open. See `remember` in `settle.sql`.
@@ -49,17 +50,18 @@ WHERE id IN (
 
 -- name: forget
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-WHERE id IN (
-        SELECT id FROM "main"."outbox" INDEXED BY "outbox_remembered"
-        WHERE remembered_until <= {{now}}
-        ORDER BY remembered_until
-        LIMIT ?1)
-    AND state = 'delivered';
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'delivered' AND remembered_until <= {{now}};
 
 -- name: forget_next
-SELECT id FROM "main"."outbox" INDEXED BY "outbox_remembered"
-WHERE remembered_until <= {{now}}
-LIMIT 1;
+-- The second column says whether the row is a stub that the next `replace` needs.
+SELECT o.id, {{is_stub_of_replace}} AND EXISTS (SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies"
+    WHERE copy.message_id = o.id AND copy.state <> 'delivered')
+FROM "main"."outbox" AS o INDEXED BY "outbox_remembered" WHERE o.remembered_until <= {{now}} ORDER BY o.remembered_until LIMIT ?1;
+
+-- name: remember_longer
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET (remembered_until, settled_at) = (SELECT at, at FROM (SELECT {{now}} + min(max({{now}} - available_at, 10000), 86400000) AS at))
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'delivered' AND remembered_until <= {{now}};
 
 -- name: dead_routes
 WITH RECURSIVE step (at) AS (
