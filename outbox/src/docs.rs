@@ -76,7 +76,7 @@ page!(replacing, "publish/replacing.md", needs ["postgres"], api
     "[`Publication::replace`](crate::publish::Publication::replace), [`Replacement`](crate::publish::Replacement)");
 page!(tenants, "handle/tenants.md", needs [], api
     "[`message`](macro@crate::message), [`RelayBuilder::tenants`](crate::relay::RelayBuilder::tenants)");
-page!(sealing, "publish/sealing.md", needs [], api
+page!(sealing, "publish/sealing.md", needs ["aes-gcm"], api
     "[`Seal`](crate::seal::Seal), [`OutboxBuilder::seal`](crate::OutboxBuilder::seal)");
 page!(order, "publish/order.md", needs [], api
     "[`message`](macro@crate::message), [`Outbox::blocked_keys`](crate::Outbox::blocked_keys), \
@@ -97,6 +97,8 @@ page!(batches, "handle/batches.md", needs [], api
 page!(exactly_once, "handle/exactly-once.md", of_drivers, api
     "[`Delivery::begin`](crate::Delivery::begin), [`Delivery::settle_in`](crate::Delivery::settle_in), \
      [`Inbox`](crate::inbox::Inbox), [`Outbox::migrate_inbox`](crate::Outbox::migrate_inbox)");
+page!(idempotent_endpoints, "handle/idempotent-endpoints.md", of_drivers, api
+    "[`inbox`](crate::inbox), with the feature `axum-0_8`");
 page!(drivers, "publish/drivers.md", of_drivers, api
     "[`connect`](crate::connect()), [`blocking`](crate::publish::blocking()), [`Enlist`](crate::publish::Enlist), \
      [`Driver`](crate::store::Driver), [`EnlistBlocking`](crate::publish::EnlistBlocking)");

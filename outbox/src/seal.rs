@@ -1,7 +1,10 @@
-//! Sealed (encrypted) payloads: the trait for your cipher, and its types. See [Sealed payloads](crate::docs::sealing).
+//! Sealed (encrypted) payloads: the trait of a cipher, and one that implements it. See [Sealed payloads](crate::docs::sealing).
 
 // The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row's column `sealed` is set, so that
 // relays without a seal don't claim it. In a lane, such a relay claims the row and treats the topic as unavailable.
+
+#[cfg(feature = "aes-gcm")]
+mod keyring;
 
 use std::{
     fmt,
@@ -12,10 +15,13 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "aes-gcm")]
+pub use self::keyring::Keyring;
 use crate::{Error, error::Kind};
 
-/// Your application's cipher, which seals (encrypts) payloads before they are stored. Pass it to
-/// [`OutboxBuilder::seal`](crate::OutboxBuilder::seal). [Sealed payloads](crate::docs::sealing) has a complete implementation.
+/// A cipher, which seals (encrypts) payloads before they are stored. Pass it to
+/// [`OutboxBuilder::seal`](crate::OutboxBuilder::seal). The feature `aes-gcm` provides one, `Keyring`. See
+/// [Sealed payloads](crate::docs::sealing).
 ///
 /// Both functions run on the caller's thread, so keep the keys in memory and don't make network calls.
 #[diagnostic::on_unimplemented(
@@ -24,7 +30,7 @@ use crate::{Error, error::Kind};
     note = "write `impl outbox::seal::Seal for {Self}`, with the functions `seal` and `open`"
 )]
 pub trait Seal: Send + Sync + 'static {
-    /// Encrypts the JSON of a message of this topic.
+    /// Encrypts the JSON of a message of this topic. For a result or a response that an inbox stores, the topic is `outbox.inbox`.
     ///
     /// # Errors
     ///
@@ -138,8 +144,12 @@ impl Sealer {
     }
 }
 
+fn is_key_name(name: &str) -> bool {
+    (1..=LONGEST_NAME).contains(&name.len()) && !name.contains(char::is_control)
+}
+
 fn stored(Sealed { key_name, bytes }: Sealed) -> Result<String, SealError> {
-    if !(1..=LONGEST_NAME).contains(&key_name.len()) || key_name.contains(char::is_control) {
+    if !is_key_name(&key_name) {
         return Err(SealError::failed(format!(
             "give the key a name of 1 to {LONGEST_NAME} bytes without control characters"
         )));

@@ -145,7 +145,8 @@ impl Delivery {
         if let Some(settles) = &self.0.settles {
             settles.pool_user.takes_from(pool);
         }
-        let mut tx = Guarded::new(DB::begin(pool).await.context(DOING)?, DB::abandon);
+        let tx = DB::begin(pool).await.context(DOING)?;
+        let mut tx = Guarded::new(tx, pool, |tx, pool| drop(DB::abandon(tx, pool)));
         self.settle_in(&mut *tx).await?;
         Ok(DeliveryTransaction(tx))
     }
@@ -153,7 +154,7 @@ impl Delivery {
 
 /// A transaction that settles the handler's message; see [`Delivery::begin`]. If you drop it without calling
 /// [`commit`](Self::commit), it is rolled back.
-pub struct DeliveryTransaction<DB: sqlx::Database>(Guarded<Transaction<'static, DB>>);
+pub struct DeliveryTransaction<DB: sqlx::Database>(Guarded<Transaction<'static, DB>, DB>);
 
 impl<DB: sqlx::Database> DeliveryTransaction<DB> {
     /// Borrows the underlying sqlx transaction, so that you can pass it to a function that takes one. Statements that you run on

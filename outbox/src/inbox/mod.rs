@@ -2,20 +2,23 @@
 
 #[cfg(feature = "axum-0_8")]
 mod axum;
+mod fingerprint;
 mod id;
 mod newer;
 mod request;
 mod request_key;
+mod result;
 mod spellings;
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
 
 #[cfg(feature = "axum-0_8")]
-pub use self::axum::{Commit, Idempotency, RequestTransaction, Rollback, idempotent};
+pub use self::axum::{Commit, Idempotency, RequestTransaction, Rollback, detached, idempotent};
 pub use self::{
     id::MessageId,
     newer::Freshness,
     request::{Request, Requested},
+    result::Earlier,
 };
 use crate::{
     Error, Outbox,
@@ -70,22 +73,6 @@ impl Received {
     /// Returns true if the message is new, and you should handle it.
     pub fn is_first(&self) -> bool {
         matches!(self, Self::First)
-    }
-}
-
-/// The stored result of the first time that a message was handled.
-#[derive(Debug)]
-#[doc(alias = "PreviousReceipt")]
-pub struct Earlier(Option<String>);
-
-impl Earlier {
-    /// Returns the result that you stored with [`keep`](Inbox::keep) or [`keep_result`](Inbox::keep_result), if any.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the stored result can't be deserialized as a `T`.
-    pub fn result<T: DeserializeOwned>(&self) -> Result<Option<T>, serde_json::Error> {
-        self.0.as_deref().map(serde_json::from_str).transpose()
     }
 }
 
@@ -150,13 +137,13 @@ impl Inbox {
             let receive = message.receive(&outbox, &mut on, consumer);
             Ok(match answered(&outbox, ASKING_THE_INBOX, receive).await? {
                 None => Received::First,
-                Some(Handled { result, .. }) => Received::Again(Earlier(result)),
+                Some(Handled { result, .. }) => Received::Again(Earlier::new(&outbox, result)),
             })
         })
     }
 
     /// Stores the result of a message that this consumer received in the same transaction. If the message arrives again,
-    /// [`Earlier::result`] returns that result.
+    /// [`Earlier::result`] returns that result. If the outbox has a [seal](crate::docs::sealing), the result is sealed.
     ///
     /// # Errors
     ///
@@ -182,6 +169,7 @@ impl Inbox {
                     source,
                 })
             })?;
+            let result = result::seal(&outbox, result)?;
             let keep = message.keep(&outbox, &mut on, consumer, &result);
             match answered(&outbox, ASKING_THE_INBOX, keep).await? {
                 true => Ok(()),

@@ -2,11 +2,10 @@
 
 use serde::Serialize;
 
-use super::{Earlier, Inbox, MessageId, request_key::RequestKey};
+use super::{Earlier, Inbox, MessageId, fingerprint::Content, request_key::RequestKey};
 use crate::{
     Error,
     publish::{Enlist, Enlisted, Publishing, answered},
-    row::fnv::hash_bytes,
     store::{self, ASKING_THE_INBOX, Handled, On},
 };
 
@@ -16,7 +15,7 @@ pub struct Request {
     inbox: Inbox,
     client: String,
     key: MessageId,
-    fingerprint: Option<String>,
+    content: Option<Content>,
 }
 
 /// What to do with a request.
@@ -69,7 +68,7 @@ impl Inbox {
             inbox: self.clone(),
             client: client.to_owned(),
             key: key.into(),
-            fingerprint: None,
+            content: None,
         }
     }
 
@@ -97,7 +96,7 @@ impl Request {
     /// Sets the content that identifies the request. A request with the same key and different content gets [`Requested::Different`].
     #[must_use]
     pub fn fingerprint(mut self, body: impl AsRef<[u8]>) -> Self {
-        self.fingerprint = Some(fingerprint(body.as_ref()));
+        self.content = Some(Content::of(body.as_ref()));
         self
     }
 
@@ -115,16 +114,20 @@ impl Request {
         Box::pin(async move {
             let key = RequestKey::new(&self.client, self.key)?;
             let Enlisted(mut on) = enlisted?;
-            let fingerprint = self.fingerprint.as_deref();
-            let is_same = |row: &Handled| row.fingerprint.as_deref() == fingerprint;
-            Ok(
-                match claim(&self.inbox, &mut on, &key, fingerprint, is_same).await? {
-                    Claim::Won => Requested::First,
-                    Claim::Running | Claim::OfUnknownClient => Requested::Running,
-                    Claim::Finished { row, .. } if !is_same(&row) => Requested::Different,
-                    Claim::Finished { row, .. } => Requested::Again(Earlier(row.result)),
-                },
-            )
+            let content = self.content.as_ref();
+            let is_same = |row: &Handled| match content {
+                Some(content) => content.is_in(row, &key),
+                None => row.fingerprint.is_none(),
+            };
+            let claim = claim(&self.inbox, &mut on, &key, content, is_same);
+            Ok(match claim.await? {
+                Claim::Won => Requested::First,
+                Claim::Running | Claim::OfUnknownClient => Requested::Running,
+                Claim::Finished { row, .. } if !is_same(&row) => Requested::Different,
+                Claim::Finished { row, .. } => {
+                    Requested::Again(Earlier::new(&self.inbox.outbox(), row.result))
+                }
+            })
         })
     }
 }
@@ -154,7 +157,7 @@ pub(super) async fn claim(
     inbox: &Inbox,
     on: &mut On<'_>,
     key: &RequestKey,
-    fingerprint: Option<&str>,
+    content: Option<&Content>,
     is_same: impl Fn(&Handled) -> bool + Send,
 ) -> Result<Claim, Error> {
     let outbox = inbox.outbox();
@@ -185,13 +188,10 @@ pub(super) async fn claim(
         if !is_held {
             return Ok(Claim::Running);
         }
+        let fingerprint = content.map(|content| content.fingerprint(key));
+        let fingerprint = fingerprint.as_deref();
         let earlier = store::receive(prepared, on, consumer, &key.row, fingerprint).await?;
         Ok(earlier.map_or(Claim::Won, |row| Claim::Finished { row, is_held }))
     };
     answered(&outbox, ASKING_THE_INBOX, claim).await
-}
-
-/// Stored rows contain this text, so its format must not change.
-pub(super) fn fingerprint(request: &[u8]) -> String {
-    format!("{:x}-{:016x}", request.len(), hash_bytes(request))
 }

@@ -6,8 +6,9 @@ use super::{MessageId, spellings::Spellings};
 use crate::{Error, error::Kind};
 
 /// An idempotency key of one client.
-#[derive(Debug)]
 pub(super) struct RequestKey {
+    /// The key and the client, which the inbox does not store.
+    pub(super) secret: String,
     /// The name of the key's row: a hash of the client and the key. Stored rows have it, so it must not change.
     pub(super) row: String,
     /// Rows of version 0.1 that name this client, best match first.
@@ -50,8 +51,7 @@ impl RequestKey {
             )));
         }
         // The key has no NUL, so no two pairs give the same text.
-        let hash = Sha256::digest(format!("{canonical}\0{client}"));
-        let hash = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+        let secret = format!("{canonical}\0{client}");
         let storable = |suffix: &str| {
             let names = spellings
                 .iter()
@@ -59,9 +59,14 @@ impl RequestKey {
             Vec::from_iter(names.flat_map(MessageId::checked))
         };
         Ok(Self {
-            row: format!("request {hash}"),
+            row: format!("request {}", hex(&Sha256::digest(&secret))),
+            secret,
             named: storable(&format!("\n{client}")),
             unnamed: [storable(""), storable("\n")].concat(),
         })
     }
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

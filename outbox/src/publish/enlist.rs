@@ -1,5 +1,6 @@
 //! The transactions that a message can join.
 
+use futures_util::future::BoxFuture;
 use sqlx::{Connection as _, Pool, Transaction};
 
 use crate::{
@@ -82,14 +83,11 @@ pub trait EnlistedDatabase: sqlx::Database {
         pool: &Pool<Self>,
     ) -> impl Future<Output = Result<Transaction<'static, Self>, sqlx::Error>> + Send;
 
-    /// Rolls back a transaction whose last statement may have been cancelled.
-    fn abandon(tx: Transaction<'static, Self>) {
-        drop(tx);
-    }
-
-    /// Prepares such a transaction for an explicit rollback.
-    fn recover(_tx: &mut Transaction<'static, Self>) -> impl Future<Output = ()> + Send {
-        async {}
+    /// Rolls back a transaction of `pool` whose last statement may have been cancelled. The rollback also happens if the future is
+    /// dropped, even before its first poll.
+    fn abandon(tx: Transaction<'static, Self>, _pool: Pool<Self>) -> BoxFuture<'static, ()> {
+        // If the rollback fails, the transaction ends with its connection.
+        Box::pin(async { drop(tx.rollback().await) })
     }
 }
 
@@ -123,7 +121,7 @@ impl Enlist for Enlisted<'_> {
 }
 
 macro_rules! enlist {
-    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr $(, $abandon:expr, $recover:expr)?) => {
+    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr $(, $abandon:expr)?) => {
         #[cfg(feature = $feature)]
         impl EnlistedDatabase for $database {
             fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_> {
@@ -135,12 +133,9 @@ macro_rules! enlist {
             }
 
             $(
-                fn abandon(tx: Transaction<'static, Self>) {
-                    $abandon(tx);
-                }
-
-                async fn recover(tx: &mut Transaction<'static, Self>) {
-                    $recover(tx).await;
+                fn abandon(tx: Transaction<'static, Self>, pool: Pool<Self>) -> BoxFuture<'static, ()> {
+                    let task = futures_util::future::OptionFuture::from($abandon(tx, pool));
+                    Box::pin(async { drop(task.await) })
                 }
             )?
         }
@@ -175,8 +170,7 @@ enlist!(
     mysql,
     "MySQL or MariaDB",
     super::begin::on_mysql,
-    super::begin::abandon_on_mysql,
-    super::begin::recover_on_mysql
+    super::begin::abandon_on_mysql
 );
 enlist!(
     "postgres",

@@ -2,19 +2,23 @@
 
 use std::ops::{Deref, DerefMut};
 
+use sqlx::{Database, Pool};
+
 const PRESENT: &str = "the transaction is taken only with its guard";
 
-/// Passes the transaction to a function when it is dropped.
+/// Passes the transaction and its pool to a function when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Guarded<T> {
+pub(crate) struct Guarded<T, DB: Database> {
     tx: Option<T>,
-    abandon: fn(T),
+    pool: Pool<DB>,
+    abandon: fn(T, Pool<DB>),
 }
 
-impl<T> Guarded<T> {
-    pub(crate) fn new(tx: T, abandon: fn(T)) -> Self {
+impl<T, DB: Database> Guarded<T, DB> {
+    pub(crate) fn new(tx: T, pool: &Pool<DB>, abandon: fn(T, Pool<DB>)) -> Self {
         Self {
             tx: Some(tx),
+            pool: pool.clone(),
             abandon,
         }
     }
@@ -24,7 +28,7 @@ impl<T> Guarded<T> {
     }
 }
 
-impl<T> Deref for Guarded<T> {
+impl<T, DB: Database> Deref for Guarded<T, DB> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -32,16 +36,16 @@ impl<T> Deref for Guarded<T> {
     }
 }
 
-impl<T> DerefMut for Guarded<T> {
+impl<T, DB: Database> DerefMut for Guarded<T, DB> {
     fn deref_mut(&mut self) -> &mut T {
         self.tx.as_mut().expect(PRESENT)
     }
 }
 
-impl<T> Drop for Guarded<T> {
+impl<T, DB: Database> Drop for Guarded<T, DB> {
     fn drop(&mut self) {
         if let Some(tx) = self.tx.take() {
-            (self.abandon)(tx);
+            (self.abandon)(tx, self.pool.clone());
         }
     }
 }

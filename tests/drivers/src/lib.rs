@@ -7,3 +7,5 @@ use outbox as _;
 pub mod drivers {}
 #[doc = include_str!("../../../outbox/docs/handle/exactly-once.md")]
 pub mod exactly_once {}
+#[doc = include_str!("../../../outbox/docs/handle/idempotent-endpoints.md")]
+pub mod idempotent_endpoints {}

@@ -1,5 +1,8 @@
 //! The `Idempotency-Key` middleware for axum: a request's work and its response commit in one transaction.
 
+mod admission;
+mod content;
+mod detach;
 mod markers;
 mod stored;
 
@@ -7,23 +10,30 @@ use std::{fmt, sync::Arc};
 
 use axum_0_8::{
     body::{Body, Bytes, to_bytes},
-    extract::{OriginalUri, Request, State},
-    http::{StatusCode, Uri, request},
+    extract::{FromRequest as _, OriginalUri, Request, State},
+    http::{StatusCode, request},
     middleware::Next,
     response::{IntoResponse, Response},
 };
 use sqlx::{Pool, Transaction};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::timeout,
+};
 
-pub use self::markers::{Commit, Rollback};
-use self::stored::StoredResponse;
+use self::{admission::Admission, stored::StoredResponse};
+pub use self::{
+    detach::detached,
+    markers::{Commit, Rollback},
+};
 use super::{
     Inbox,
-    request::{Claim, claim, fingerprint},
+    request::{Claim, claim},
     request_key::RequestKey,
+    result,
 };
 use crate::{
-    Error,
+    Error, Outbox,
     error::Context as _,
     publish::{Enlist, Enlisted, EnlistedDatabase, answered, guarded::Guarded},
     store::{self, Handled},
@@ -31,7 +41,7 @@ use crate::{
 
 const DOING: &str = "processing a request";
 
-/// The maximum size of a request body or a response body, in bytes.
+/// The maximum size of a response body, in bytes.
 const LARGEST: usize = 2 * 1024 * 1024;
 
 const HEADER: &str = "idempotency-key";
@@ -39,6 +49,8 @@ const HEADER: &str = "idempotency-key";
 /// The state of the [`idempotent`] middleware: an inbox, the pool of its database, and the function that identifies a client.
 pub struct Idempotency<DB: sqlx::Database> {
     inbox: Inbox,
+    /// Precedes the pool, so that it is dropped first.
+    admission: Arc<Admission>,
     pool: Pool<DB>,
     client: Arc<Identify>,
 }
@@ -59,6 +71,7 @@ impl<DB: sqlx::Database> Idempotency<DB> {
     ) -> Self {
         Self {
             inbox: inbox.clone(),
+            admission: Admission::of(&pool),
             pool,
             client: Arc::new(client),
         }
@@ -69,6 +82,7 @@ impl<DB: sqlx::Database> Clone for Idempotency<DB> {
     fn clone(&self) -> Self {
         Self {
             inbox: self.inbox.clone(),
+            admission: Arc::clone(&self.admission),
             pool: self.pool.clone(),
             client: Arc::clone(&self.client),
         }
@@ -85,7 +99,9 @@ impl<DB: sqlx::Database> fmt::Debug for Idempotency<DB> {
 
 /// The transaction in which a request runs. The handler takes it as an `Extension`, and [`idempotent`] commits it or rolls it back.
 #[derive(Debug)]
-pub struct RequestTransaction<DB: sqlx::Database>(Arc<Guarded<Mutex<Transaction<'static, DB>>>>);
+pub struct RequestTransaction<DB: sqlx::Database>(Arc<Open<DB>>);
+
+type Open<DB> = Guarded<Mutex<Transaction<'static, DB>>, DB>;
 
 impl<DB: sqlx::Database> Clone for RequestTransaction<DB> {
     fn clone(&self) -> Self {
@@ -114,8 +130,10 @@ impl<DB: EnlistedDatabase> Enlist for MutexGuard<'_, Transaction<'static, DB>> {
 /// # use axum_0_8 as axum;
 /// # #[cfg(feature = "postgres")]
 /// # fn app(pool: sqlx::PgPool) -> axum::Router {
+/// use std::time::Duration;
+///
 /// use axum::{Extension, Router, http::StatusCode, middleware::from_fn_with_state, routing::post};
-/// use outbox::inbox::{Idempotency, Inbox, RequestTransaction, idempotent};
+/// use outbox::inbox::{Idempotency, Inbox, RequestTransaction, detached, idempotent};
 ///
 /// static REFUNDS: Inbox = Inbox::new("refunds");
 ///
@@ -142,38 +160,16 @@ impl<DB: EnlistedDatabase> Enlist for MutexGuard<'_, Transaction<'static, DB>> {
 /// }
 ///
 /// let idempotency = Idempotency::new(&REFUNDS, pool, |request| Some(request.extensions.get::<User>()?.id.to_string()));
-/// // Add the authentication layer after this one, so that it runs first.
 /// Router::new()
 ///     .route("/refunds", post(refund))
 ///     .route_layer(from_fn_with_state(idempotency, idempotent::<sqlx::Postgres>))
+///     // Add the authentication layer and all others here.
+///     .layer(from_fn_with_state(Duration::from_mins(1), detached))
 /// # }
 /// ```
 ///
-/// A public endpoint has no users, so all its requests come from one client. Anyone who repeats a request with its key then gets the
-/// response, so have the browser send a random UUID as the key:
-///
-/// ```no_run
-/// # #[cfg(feature = "postgres")]
-/// # fn app(pool: sqlx::PgPool) {
-/// use outbox::inbox::{Idempotency, Inbox};
-///
-/// static SIGN_UPS: Inbox = Inbox::new("sign-ups");
-///
-/// let idempotency = Idempotency::new(&SIGN_UPS, pool, |_| Some("public".to_owned()));
-/// # }
-/// ```
-///
-/// | the handler responds with | its work is | a repeat |
-/// |---|---|---|
-/// | 2xx or 3xx | committed, unless the response has [`Rollback`] | gets the stored response |
-/// | 401, 403, 408, 425 or 429 | rolled back, unless the response has [`Commit`] | runs the handler again |
-/// | another 4xx | rolled back, unless the response has [`Commit`] | gets the stored response |
-/// | 5xx | rolled back | runs the handler again |
-///
-/// GET, HEAD, OPTIONS and TRACE requests reach the handler untouched, without a transaction. Any other request gets 401 without a client,
-/// and 400 without a key. A key that the client has used for another method, URI or body gets 422. A replay has the original's headers,
-/// except `Set-Cookie` and other credentials. Request and response bodies can have up to 2 MiB. The
-/// [reference](crate::docs::message_limits) has the details.
+/// [`detached`] keeps a client's timeout from cancelling the request. [Idempotent endpoints](crate::docs::idempotent_endpoints) describes which
+/// responses commit and are stored, and which requests are refused.
 pub async fn idempotent<DB: EnlistedDatabase>(
     State(idempotency): State<Idempotency<DB>>,
     request: Request,
@@ -206,10 +202,6 @@ impl Refused {
         StatusCode::BAD_REQUEST,
         "send an `Idempotency-Key` of up to 1,024 bytes",
     );
-    const TOO_LARGE: Self = Self::Because(
-        StatusCode::PAYLOAD_TOO_LARGE,
-        "the request is too large, or was cut off",
-    );
     const RUNNING: Self = Self::Because(
         StatusCode::CONFLICT,
         "the first request with this `Idempotency-Key` is still in progress",
@@ -224,6 +216,7 @@ impl Refused {
     );
 
     fn internal(why: &'static str) -> Self {
+        tracing::error!("a request with an idempotency key failed: {why}");
         Self::Because(StatusCode::INTERNAL_SERVER_ERROR, why)
     }
 }
@@ -237,6 +230,7 @@ impl From<Error> for Refused {
 async fn run_once<DB: EnlistedDatabase>(
     Idempotency {
         inbox,
+        admission,
         pool,
         client,
     }: &Idempotency<DB>,
@@ -247,7 +241,11 @@ async fn run_once<DB: EnlistedDatabase>(
     let client = client(&parts)
         .filter(|client| !client.is_empty())
         .ok_or(Refused::NO_CLIENT)?;
-    let body = to_bytes(body, LARGEST).await.or(Err(Refused::TOO_LARGE))?;
+    // This applies the request's `DefaultBodyLimit`.
+    let body = match Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await {
+        Ok(body) => body,
+        Err(rejection) => return Ok(rejection.into_response()),
+    };
     let sent = parts.headers.get(HEADER).and_then(|key| key.to_str().ok());
     let key = sent
         .and_then(|sent| RequestKey::of_header(&client, sent).ok())
@@ -257,25 +255,40 @@ async fn run_once<DB: EnlistedDatabase>(
         .extensions
         .get::<OriginalUri>()
         .map_or(&parts.uri, |uri| &uri.0);
-    let fingerprint = fingerprint_at(uri, &parts, &body);
+    let content = content::at(uri, &parts, &body);
+    detach::warn_if_attached(&parts);
 
-    let tx = Mutex::new(DB::begin(pool).await.context(DOING)?);
-    let mut tx = Guarded::new(tx, |tx| DB::abandon(tx.into_inner()));
+    let outbox = inbox.outbox();
+    let table = outbox.settings().table.clone();
+    let begin = async {
+        let admitted = admission.admit((table, inbox.consumer, key.row.clone()));
+        let admitted = admitted.await.ok_or(Refused::RUNNING)?;
+        Ok::<_, Refused>((admitted, DB::begin(pool).await.context(DOING)?))
+    };
+    let begun = timeout(pool.options().get_acquire_timeout(), begin).await;
+    let (admitted, tx) = begun.or(Err(sqlx::Error::PoolTimedOut)).context(DOING)??;
+    let mut tx = Guarded::new(Mutex::new(tx), pool, |tx, pool| {
+        drop(DB::abandon(tx.into_inner(), pool));
+    });
     let mut on = tx.get_mut().enlist()?.0;
-    let is_same = |row: &Handled| is_of_request(row, &fingerprint, &parts, &body);
-    let is_rerun = match claim(inbox, &mut on, &key, Some(&fingerprint), is_same).await? {
+    let is_same = |row: &Handled| {
+        content.is_in(row, &key)
+            || (is_legacy(row) && content::at(&parts.uri, &parts, &body).is_in(row, &key))
+    };
+    let is_rerun = match claim(inbox, &mut on, &key, Some(&content), is_same).await? {
         Claim::Won => false,
         Claim::Running => return Err(Refused::RUNNING),
         Claim::OfUnknownClient => return Err(Refused::OF_UNKNOWN_CLIENT),
         Claim::Finished { row, .. } if !is_same(&row) => return Err(Refused::DIFFERENT),
         Claim::Finished { row, is_held } => match row.result {
-            Some(_) => return replay(&row),
+            Some(stored) => return replay(&outbox, stored),
             // The work was committed with a response that is not stored, so the handler runs again.
             None if is_held => true,
             None => return Err(Refused::RUNNING),
         },
     };
-    answered(&inbox.outbox(), DOING, store::start_request(&mut on)).await?;
+    admitted.win();
+    answered(&outbox, DOING, store::start_request(&mut on)).await?;
 
     let tx = RequestTransaction(Arc::new(tx));
     let mut request = Request::from_parts(parts, Body::from(body));
@@ -283,16 +296,17 @@ async fn run_once<DB: EnlistedDatabase>(
     let response = next.run(request).await;
     if !commits_work(&response) && !is_stored(response.status()) {
         if let Some(tx) = Arc::into_inner(tx.0) {
-            abandon(inbox, tx).await;
+            abandon(&outbox, pool, tx).await;
         }
         return Ok(response);
     }
-    commit(inbox, &key, tx, response, is_rerun).await
+    commit(inbox, pool, &key, tx, response, is_rerun).await
 }
 
 /// Commits the handler's work, the response, or both.
 async fn commit<DB: EnlistedDatabase>(
     inbox: &Inbox,
+    pool: &Pool<DB>,
     key: &RequestKey,
     tx: RequestTransaction<DB>,
     response: Response,
@@ -301,13 +315,18 @@ async fn commit<DB: EnlistedDatabase>(
     let commits_work = commits_work(&response);
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, LARGEST).await;
-    let body = body.map_err(|_| Refused::internal("the response is too large to be stored"))?;
+    let body = body.map_err(|_| {
+        Refused::internal(
+            "the response has more than 2 MiB or was cut off, so it can't be stored; respond with a link to the data",
+        )
+    })?;
     // A task that the handler spawned may still hold the transaction.
     let mut tx = Arc::into_inner(tx.0)
         .ok_or_else(|| Refused::internal("the request's transaction is still in use"))?;
     let stored = is_stored(parts.status)
         .then(|| serde_json::json!(StoredResponse::of(&parts, &body)).to_string());
     let outbox = inbox.outbox();
+    let stored = stored.map(|json| result::seal(&outbox, json)).transpose()?;
     let keep = async {
         let mut on = tx.get_mut().enlist()?.0;
         if !commits_work {
@@ -329,7 +348,7 @@ async fn commit<DB: EnlistedDatabase>(
     match answered(&outbox, DOING, keep).await {
         Ok(true) => tx.unguarded().into_inner().commit().await.context(DOING)?,
         // The database has ended the transaction, as MySQL does after a deadlock. The response claims no work, so the client still gets it.
-        _ if !commits_work => abandon(inbox, tx).await,
+        _ if !commits_work => abandon(&outbox, pool, tx).await,
         Ok(false) => {
             return Err(Refused::Because(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -342,16 +361,9 @@ async fn commit<DB: EnlistedDatabase>(
 }
 
 /// Rolls back before the response is sent. A dropped transaction could still hold the key when a quick retry arrives.
-async fn abandon<DB: EnlistedDatabase>(
-    inbox: &Inbox,
-    mut tx: Guarded<Mutex<Transaction<'static, DB>>>,
-) {
-    let rollback = async {
-        DB::recover(tx.get_mut()).await;
-        tx.unguarded().into_inner().rollback().await.context(DOING)
-    };
-    // If the rollback fails, the transaction ends with its connection.
-    let _ = answered(&inbox.outbox(), DOING, rollback).await;
+async fn abandon<DB: EnlistedDatabase>(outbox: &Outbox, pool: &Pool<DB>, tx: Open<DB>) {
+    let rollback = DB::abandon(tx.unguarded().into_inner(), pool.clone());
+    let _ = timeout(outbox.settings().publish_timeout, rollback).await;
 }
 
 fn commits_work(response: &Response) -> bool {
@@ -360,28 +372,28 @@ fn commits_work(response: &Response) -> bool {
     !(status.is_server_error() || is_refused || markers.get::<Rollback>().is_some())
 }
 
-/// Whether the response is final. After the other statuses, a client sends the same request again, later or with new credentials.
+/// Whether the response is final. After the other statuses, a client sends the same request again: later, or with other headers, which the
+/// fingerprint leaves out.
 fn is_stored(status: StatusCode) -> bool {
-    !(status.is_server_error() || matches!(status.as_u16(), 401 | 403 | 408 | 425 | 429))
+    let is_temporary = status.is_server_error() || matches!(status.as_u16(), 408 | 425 | 429);
+    let is_about_headers = matches!(status.as_u16(), 401 | 403 | 406 | 411 | 412 | 415 | 428);
+    !is_temporary && !is_about_headers
 }
 
-fn fingerprint_at(uri: &Uri, request: &request::Parts, body: &Bytes) -> String {
-    let line = format!("{} {uri}\n", request.method);
-    fingerprint(&[line.as_bytes(), body].concat())
+fn is_legacy(row: &Handled) -> bool {
+    let response = row.result.as_deref().and_then(stored_response);
+    response.is_some_and(|response| response.is_legacy())
 }
 
-fn is_of_request(row: &Handled, fingerprint: &str, request: &request::Parts, body: &Bytes) -> bool {
-    let matches = |fingerprint: &str| row.fingerprint.as_deref() == Some(fingerprint);
-    matches(fingerprint)
-        || (stored_response(row).is_some_and(|it| it.is_legacy())
-            && matches(&fingerprint_at(&request.uri, request, body)))
-}
-
-fn replay(row: &Handled) -> Result<Response, Refused> {
-    let response = stored_response(row).and_then(StoredResponse::replay);
+fn replay(outbox: &Outbox, stored: String) -> Result<Response, Refused> {
+    // Another replica may have the key.
+    let json = result::open(outbox, stored).map_err(|error| {
+        Error::config(format!("its stored response can't be replayed: {error}"))
+    })?;
+    let response = stored_response(&json).and_then(StoredResponse::replay);
     response.ok_or_else(|| Refused::internal("the stored response can't be read"))
 }
 
-fn stored_response(row: &Handled) -> Option<StoredResponse> {
-    serde_json::from_str(row.result.as_deref()?).ok()
+fn stored_response(json: &str) -> Option<StoredResponse> {
+    serde_json::from_str(json).ok()
 }

@@ -5,7 +5,11 @@ use axum_0_8::{
     http::{HeaderName, HeaderValue, StatusCode, header::CONTENT_TYPE, response::Parts},
     response::Response,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
+
+/// The header that marks a replay.
+const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
 /// Credentials, and headers that describe one connection or one transmission.
 const NOT_STORED: [&str; 14] = [
@@ -30,9 +34,17 @@ const NOT_STORED: [&str; 14] = [
 pub(super) struct StoredResponse(
     u16,
     Option<String>,
-    Vec<u8>,
+    StoredBody,
     #[serde(default)] Option<Vec<(String, String)>>,
 );
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredBody {
+    Base64(String),
+    /// Versions up to 0.2.0 have stored a list of numbers.
+    Bytes(Vec<u8>),
+}
 
 impl StoredResponse {
     pub(super) fn of(response: &Parts, body: &[u8]) -> Self {
@@ -44,7 +56,7 @@ impl StoredResponse {
         Self(
             response.status.as_u16(),
             content_type,
-            body.to_vec(),
+            StoredBody::Base64(STANDARD.encode(body)),
             Some(others.collect()),
         )
     }
@@ -57,6 +69,10 @@ impl StoredResponse {
     /// Rebuilds the response. Returns `None` if the row was altered and is not a valid response.
     pub(super) fn replay(self) -> Option<Response> {
         let Self(status, content_type, body, others) = self;
+        let body = match body {
+            StoredBody::Base64(text) => STANDARD.decode(text).ok()?,
+            StoredBody::Bytes(bytes) => bytes,
+        };
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = StatusCode::from_u16(status).ok()?;
         let content_type = content_type.map(|value| (CONTENT_TYPE.to_string(), value));
@@ -64,6 +80,8 @@ impl StoredResponse {
             let name = HeaderName::try_from(name).ok()?;
             response.headers_mut().append(name, from_text(&value)?);
         }
+        let yes = HeaderValue::from_static("true");
+        response.headers_mut().insert(REPLAYED, yes);
         Some(response)
     }
 }

@@ -17,9 +17,9 @@ use axum::{
     routing::post,
 };
 use outbox::inbox::{
-    Commit, Idempotency, Inbox, RequestTransaction, Requested, Rollback, idempotent,
+    Commit, Idempotency, Inbox, RequestTransaction, Requested, Rollback, detached, idempotent,
 };
-use outbox_tests::{Db, each, on_every_database, recorder::Task};
+use outbox_tests::{Db, each, on_every_database, recorder::Task, wait::HARDLY_EVER};
 use tokio::task::JoinSet;
 
 use crate::story::{PAY, prepare, rows};
@@ -164,7 +164,8 @@ async fn serve(db: &Db) -> SocketAddr {
     };
     let app = routes()
         .nest("/accounts/{account}", routes())
-        .layer(map_request(authenticate));
+        .layer(map_request(authenticate))
+        .layer(from_fn_with_state(HARDLY_EVER, detached));
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
         .expect("a port");
@@ -182,8 +183,12 @@ struct Answer {
 }
 
 impl Answer {
-    fn without_cookie(mut self) -> Self {
+    /// The response as a repeat gets it.
+    fn replayed(mut self) -> Self {
         self.headers.retain(|line| !line.starts_with("set-cookie:"));
+        self.headers.push("idempotent-replayed: true".to_owned());
+        self.headers.sort();
+        self.headers.dedup();
         self
     }
 }
@@ -266,7 +271,9 @@ async fn a_statement_that_timed_out_costs_the_pool_no_connection(db: Db) {
 
 async fn a_response_that_invites_a_retry_is_not_stored(db: Db) {
     let server = serve(&db).await;
-    for status in ["401", "403", "429", "408", "425", "503"] {
+    for status in [
+        "401", "403", "406", "408", "411", "412", "415", "425", "428", "429", "503",
+    ] {
         let (first, second) = (
             refund(server, "a", status).await,
             refund(server, "a", status).await,
@@ -276,8 +283,8 @@ async fn a_response_that_invites_a_retry_is_not_stored(db: Db) {
             [status; 2]
         );
         assert_ne!(
-            first.without_cookie(),
-            second.without_cookie(),
+            first.replayed(),
+            second.replayed(),
             "the handler runs again"
         );
         assert_eq!(rows(&db).await, (0, 0), "{status}");
@@ -287,7 +294,7 @@ async fn a_response_that_invites_a_retry_is_not_stored(db: Db) {
 
 async fn concurrent_repeats_of_a_finished_request_are_replayed(db: Db) {
     let server = serve(&db).await;
-    let first = refund(server, "a", "201").await.without_cookie();
+    let first = refund(server, "a", "201").await.replayed();
     let repeats: JoinSet<_> = (0..20).map(|_| refund(server, "a", "201")).collect();
     for repeat in repeats.join_all().await {
         assert_eq!(repeat, first);
@@ -315,7 +322,8 @@ async fn a_replay_has_the_headers_but_no_cookie(db: Db) {
             "{first:?}"
         );
     }
-    assert_eq!(refund(server, "a", "201").await, first.without_cookie());
+    assert!(!first.headers.concat().contains("replayed"), "{first:?}");
+    assert_eq!(refund(server, "a", "201").await, first.replayed());
     assert_eq!(
         db.scalar("SELECT COUNT(*) FROM outbox_inbox WHERE result LIKE '%secret%'")
             .await,
@@ -348,7 +356,7 @@ async fn a_key_belongs_to_its_client(db: Db) {
     let post = async |token| {
         send_as(token, server, "POST /refunds", Some("checkout-1"), "201")
             .await
-            .without_cookie()
+            .replayed()
     };
     let (of_ann, of_bob) = (post(Some("ann1")).await, post(Some("bob1")).await);
     assert_eq!([of_ann.status, of_bob.status], [201; 2]);
@@ -392,7 +400,7 @@ async fn a_client_error_is_sent_although_the_transaction_has_ended(db: Db) {
 async fn a_refusal_undoes_the_work_and_stores_the_response(db: Db) {
     let server = serve(&db).await;
     for (body, status) in [("violate", 409), ("422", 422), ("undo", 303)] {
-        let first = refund(server, body, body).await.without_cookie();
+        let first = refund(server, body, body).await.replayed();
         assert_eq!(first.status, status, "{first:?}");
         assert_eq!(rows(&db).await, (0, 0), "{body}");
         assert_eq!(refund(server, body, body).await, first);

@@ -8,6 +8,7 @@ mod connect;
 mod diesel_async;
 mod idempotency;
 mod neighbours;
+mod requests;
 mod sea_orm;
 mod sqlx_0_8;
 mod tokio_postgres;

@@ -1,5 +1,6 @@
 //! Publishing: which messages are stored, which are rejected, and when a message is due.
 
+mod abandoned;
 mod cancels;
 mod capture;
 mod dedup_periods;
@@ -11,6 +12,7 @@ mod due_times;
 mod ended_periods;
 mod events;
 mod found_rows;
+mod keyring;
 mod limits;
 mod options;
 mod payloads;
