@@ -1,7 +1,9 @@
 #![doc = include_str!("../README.md")]
 
 mod interest;
+mod question;
 mod source;
+mod subject;
 
 use std::{
     collections::HashMap,
@@ -14,7 +16,6 @@ use std::{
 
 use async_nats::{
     Client, HeaderMap, HeaderName, HeaderValue,
-    connection::State,
     header::NATS_MESSAGE_ID,
     jetstream::{
         self, Context, ErrorCode,
@@ -30,7 +31,7 @@ use outbox::{
     HandlerError,
     sink::{Outgoing, SendsBytes, Sink},
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use self::interest::Interest;
 pub use self::source::{NatsReader, NatsSource};
@@ -130,8 +131,8 @@ impl Nats {
         self
     }
 
-    /// Sets whether to send to a stream with interest retention that has no consumer for the subject. Default: `false`, with which the
-    /// messages wait in the outbox until there is one.
+    /// Sets whether to send to a stream with interest retention that has no durable consumer for the subject. Default: `false`, with
+    /// which the messages wait in the outbox until there is one, and the relay does not start if the user may not ask for the consumers.
     ///
     /// Such a stream acknowledges messages and discards them. Allow this only if a topic is meant to have no listener at times.
     ///
@@ -175,36 +176,25 @@ impl Sink for Nats {
     }
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
-        if !self.check_stream {
+        let subject = (self.subject)(topic);
+        if self.check_stream {
+            self.find_stream(&subject).await?;
+        }
+        if self.allow_loss {
             return Ok(());
         }
-        let subject = (self.subject)(topic);
-        let error = match self.jetstream.stream_by_subject(subject.as_str()).await {
-            Ok(stream) => {
-                self.streams().insert(subject.clone(), stream);
-                let checked = self.check_interest(&subject).await;
-                return checked.map_err(HandlerError::unavailable);
-            }
-            Err(error) => error,
-        };
-        Err(match error.kind() {
-            GetStreamByNameErrorKind::NotFound => HandlerError::dead_letter(format!(
-                "no stream stores the subject `{subject}`; create one, or set `check_stream` to false if the subject is \
-                 imported from another account"
-            )),
-            GetStreamByNameErrorKind::InvalidSubject => HandlerError::dead_letter(format!(
-                "`{subject}` is not a valid NATS subject; map the topic to a valid one with `Nats::subject`"
-            )),
-            _ if !self.is_connected() => HandlerError::unavailable(NOT_CONNECTED),
-            _ => HandlerError::unavailable(error),
-        })
+        // A new client may still be connecting.
+        let _ = timeout(TO_ACKNOWLEDGE, question::connected(&self.client)).await;
+        self.interest.check(&self.jetstream, &subject).await
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
         let Some(subject) = messages.first().map(|first| (self.subject)(first.topic())) else {
             return;
         };
-        if let Err(why) = self.check_interest(&subject).await {
+        if !self.allow_loss
+            && let Err(why) = self.interest.check(&self.jetstream, &subject).await
+        {
             return messages
                 .into_iter()
                 .for_each(|message| message.unavailable(&why));
@@ -224,9 +214,7 @@ impl Sink for Nats {
                 Err(error) => sent.push(self.finish(message, Err(error))),
             }
         }
-        if join_all(sent).await.contains(&true) {
-            self.interest.acknowledged(subject);
-        }
+        join_all(sent).await;
     }
 }
 
@@ -235,32 +223,39 @@ impl Nats {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the client is connected and knows the server's limits. Both are checked because the client reports `Connected`
-    /// before it has stored the limits.
     fn is_connected(&self) -> bool {
-        self.client.connection_state() == State::Connected
-            && self.client.try_server_info().is_some()
+        question::is_connected(&self.client)
     }
 
-    /// Fails with the reason if messages of this subject have to wait. Without a connection they do, because the client would send them
-    /// to an unexamined stream as soon as it connects.
-    async fn check_interest(&self, subject: &str) -> Result<(), String> {
-        if self.allow_loss || self.interest.is_kept(subject) {
-            return Ok(());
-        }
-        // Without the startup check, nothing has waited for a new client to connect.
-        let started = Instant::now();
-        while !self.check_stream && !self.is_connected() && started.elapsed() < TO_ACKNOWLEDGE {
-            sleep(Duration::from_millis(20)).await;
-        }
-        if self.is_connected() {
-            self.interest.check(&self.jetstream, subject).await?;
-        }
-        if !self.is_connected() {
-            self.interest.ask_again(subject);
-            return Err(NOT_CONNECTED.to_owned());
-        }
-        Ok(())
+    /// Fails unless a stream stores the subject, and notes its name.
+    async fn find_stream(&self, subject: &str) -> Result<(), HandlerError> {
+        let request = || self.jetstream.stream_by_subject(subject);
+        let asked = question::ask(&self.client, "STREAM.NAMES", request);
+        let error = match timeout(TO_ACKNOWLEDGE, asked).await {
+            Ok(Ok(Ok(stream))) => {
+                self.streams().insert(subject.to_owned(), stream);
+                return Ok(());
+            }
+            Ok(Ok(Err(error))) => error,
+            Ok(Err(_)) if self.allow_loss => return Ok(()),
+            Ok(Err(denied)) => return Err(interest::refusal(denied)),
+            Err(_) if self.is_connected() => {
+                let why = format!("NATS did not answer within {TO_ACKNOWLEDGE:?}");
+                return Err(HandlerError::unavailable(why));
+            }
+            Err(_) => return Err(HandlerError::unavailable(NOT_CONNECTED)),
+        };
+        Err(match error.kind() {
+            GetStreamByNameErrorKind::NotFound => HandlerError::dead_letter(format!(
+                "no stream stores the subject `{subject}`; create one, or set `check_stream` to false if the subject is \
+                 imported from another account"
+            )),
+            GetStreamByNameErrorKind::InvalidSubject => HandlerError::dead_letter(format!(
+                "`{subject}` is not a valid NATS subject; map the topic to a valid one with `Nats::subject`"
+            )),
+            _ if !self.is_connected() => HandlerError::unavailable(NOT_CONNECTED),
+            _ => HandlerError::unavailable(error),
+        })
     }
 
     /// Passes a message to the client, which sends it in the background.
@@ -272,27 +267,21 @@ impl Nats {
             .await
     }
 
-    /// Waits for the stream's answer, and returns whether that is an acknowledgement. A message that is too large is sent again, for as
-    /// long as it can lose headers.
+    /// Waits for the stream's answer. A message that is too large is sent again, for as long as it can lose headers.
     async fn finish(
         &self,
         mut message: Outgoing,
         mut sent: Result<PublishAckFuture, PublishError>,
-    ) -> bool {
+    ) {
         loop {
             match async { sent?.await }.await {
                 Err(error) if is_too_large(&error) && message.shrink_headers() => {
                     sent = self.send(&message).await
                 }
                 Err(error) if error.kind() == PublishErrorKind::TimedOut => {
-                    self.timed_out(message);
-                    return false;
+                    return self.timed_out(message);
                 }
-                answer => {
-                    let is_acknowledged = answer.is_ok();
-                    answered(message, answer);
-                    return is_acknowledged;
-                }
+                answer => return answered(message, answer),
             }
         }
     }

@@ -2,13 +2,11 @@
 
 use std::{
     io,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use futures_util::future::try_join;
 use outbox::HandlerError;
 use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
 use tokio::{sync::OnceCell, time::timeout};
@@ -30,6 +28,8 @@ type Attempt = OnceCell<Result<Ready, RedisError>>;
 pub(crate) struct Shared {
     client: Client,
     current: Mutex<Arc<Attempt>>,
+    /// The server's last answer, which stays valid while the server withholds a newer one.
+    known: Mutex<Option<Settings>>,
 }
 
 /// The ways of losing entries that the application accepts.
@@ -44,33 +44,39 @@ pub(crate) struct Allowed {
 #[derive(Clone)]
 struct Ready {
     connection: MultiplexedConnection,
-    /// The server's eviction policy, if that policy can delete a stream.
-    evicts_by: Option<String>,
-    /// Whether the server has passed [`Ready::check_persistence`] on this connection.
-    is_persistent: Arc<AtomicBool>,
+    /// The error with which the server has replied, if it has not shown its settings.
+    settings: Result<Settings, RedisError>,
 }
 
-impl Ready {
-    /// Asks until the check has passed once, so that the sink notices when an operator turns the file on.
-    async fn check_persistence(&mut self) -> Result<(), HandlerError> {
-        if self.is_persistent.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let persistence = info(&mut self.connection, "persistence").await;
-        let persistence = persistence.map_err(classify)?;
-        let field = |name| persistence.as_ref().and_then(|it| it.get::<u8>(name));
-        // Redis reports the file as turned off while it replays that file.
-        if field("loading") == Some(1) {
+/// What decides whether the server keeps its streams. A setting that the server does not report counts as safe.
+#[derive(Clone)]
+struct Settings {
+    /// The server's eviction policy, if that policy can delete a stream.
+    evicts_by: Option<String>,
+    has_no_file: bool,
+    /// Redis reports the append-only file as turned off while it replays that file.
+    is_loading: bool,
+}
+
+impl Settings {
+    /// An unsafe eviction policy is reported as `unavailable`, so that the service still starts and only the affected topics wait.
+    fn check(&self, allowed: Allowed) -> Result<(), HandlerError> {
+        if self.is_loading && !allowed.loss {
             return Err(HandlerError::unavailable("Redis is loading its data"));
         }
-        if field("aof_enabled") == Some(0) {
+        if self.has_no_file && !allowed.loss {
             return Err(HandlerError::dead_letter(
                 "Redis has `appendonly no`, so a crash loses delivered messages; set `appendonly yes` on the server, or set \
-                 `allow_loss` to true to accept the loss",
+                 `allow_loss` to true to accept the loss, as you must if your provider has no such setting",
             ));
         }
-        self.is_persistent.store(true, Ordering::Relaxed);
-        Ok(())
+        match &self.evicts_by {
+            Some(policy) if !allowed.eviction => Err(HandlerError::unavailable(format!(
+                "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
+                 `noeviction`, or set `allow_eviction` to true to accept the loss"
+            ))),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -88,26 +94,30 @@ impl Shared {
         Self {
             client,
             current: Mutex::default(),
+            known: Mutex::default(),
         }
     }
 
-    /// Connects, and checks that the server keeps its streams. An unsafe eviction policy is reported as `unavailable`, so that
-    /// the service still starts and only the affected topics wait.
+    /// Connects, and checks that the server keeps its streams.
     pub(crate) async fn checked(
         &self,
         allowed: Allowed,
     ) -> Result<MultiplexedConnection, HandlerError> {
-        let mut ready = self.get().await.map_err(classify)?;
-        if !allowed.loss {
-            ready.check_persistence().await?;
+        let ready = self.get().await.map_err(classify)?;
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        match (ready.settings, &*known) {
+            (Ok(settings), _) => known.insert(settings).check(allowed)?,
+            (Err(_), Some(settings)) => settings.check(allowed)?,
+            (Err(_), None) if allowed.loss => {}
+            (Err(error), None) if is_denied(&error) => {
+                return Err(HandlerError::dead_letter(
+                    "Redis does not let the user run `INFO`, so the sink cannot see whether the server keeps messages; grant `+info`, \
+                     or set `allow_loss` to true to send without that check",
+                ));
+            }
+            (Err(error), None) => return Err(classify(error)),
         }
-        match ready.evicts_by {
-            Some(policy) if !allowed.eviction => Err(HandlerError::unavailable(format!(
-                "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
-                 `noeviction`, or set `allow_eviction` to true to accept the loss"
-            ))),
-            _ => Ok(ready.connection),
-        }
+        Ok(ready.connection)
     }
 
     /// Returns the shared connection, or opens a new one if the server does not reply on it. No call waits for another's turn, so a frozen
@@ -118,7 +128,7 @@ impl Shared {
         // packets causes no error.
         if let Some(opened) = current.get() {
             if let Ok(ready) = opened
-                && let Ok(ready) = probe(ready.clone()).await
+                && let Ok(ready) = probe(ready.connection.clone()).await
             {
                 return Ok(ready);
             }
@@ -140,12 +150,7 @@ impl Shared {
         let opened = self
             .client
             .get_multiplexed_async_connection_with_config(&config);
-        probe(Ready {
-            connection: opened.await?,
-            evicts_by: None,
-            is_persistent: Arc::default(),
-        })
-        .await
+        probe(opened.await?).await
     }
 
     /// Makes the next batch open a new connection. If a server rejects writes, another server may have replaced it at the same
@@ -164,27 +169,40 @@ pub(crate) fn no_reply() -> String {
     format!("Redis did not reply within {TO_ANSWER:?}; {USUAL_CAUSES}")
 }
 
-/// Tests the connection by asking for the memory settings, which an operator can change at any time.
-async fn probe(mut ready: Ready) -> Result<Ready, RedisError> {
-    let memory = info(&mut ready.connection, "memory").await?;
-    ready.evicts_by = memory.as_ref().and_then(eviction_policy);
-    Ok(ready)
+/// Tests the connection by asking for the settings, which an operator can change at any time.
+async fn probe(connection: MultiplexedConnection) -> Result<Ready, RedisError> {
+    let sections = try_join(
+        info(&connection, "memory"),
+        info(&connection, "persistence"),
+    );
+    let settings = match sections.await {
+        Ok((memory, persistence)) => Ok(Settings {
+            evicts_by: eviction_policy(&memory),
+            has_no_file: persistence.get::<u8>("aof_enabled") == Some(0),
+            is_loading: persistence.get::<u8>("loading") == Some(1),
+        }),
+        Err(error) if matches!(error.code(), None | Some("NOAUTH")) => return Err(error),
+        // An error reply still shows that the connection works.
+        Err(error) => Err(error),
+    };
+    Ok(Ready {
+        connection,
+        settings,
+    })
 }
 
-/// Returns a section of `INFO`, or `None` if the server withholds it.
-async fn info(
-    connection: &mut MultiplexedConnection,
-    section: &str,
-) -> Result<Option<InfoDict>, RedisError> {
+/// Returns a section of `INFO`.
+async fn info(connection: &MultiplexedConnection, section: &str) -> Result<InfoDict, RedisError> {
     let mut info = redis::cmd("INFO");
     info.arg(section);
-    let answer = timeout(TO_ANSWER, info.query_async(connection)).await;
-    match answer.map_err(io::Error::from)? {
-        Ok(section) => Ok(Some(section)),
-        Err(error) if matches!(error.code(), None | Some("NOAUTH")) => Err(error),
-        // A write-only user may lack permission to run INFO. The error reply still shows that the connection works.
-        Err(_) => Ok(None),
-    }
+    let answer = timeout(TO_ANSWER, info.query_async(&mut connection.clone())).await;
+    answer.map_err(io::Error::from)?
+}
+
+/// Whether the user lacks the permission for a command, or the server has renamed it.
+fn is_denied(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default();
+    error.code() == Some("NOPERM") || detail.starts_with("unknown command")
 }
 
 /// The `volatile-*` policies evict only keys with an expiry, and no policy applies without a memory limit.

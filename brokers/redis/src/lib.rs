@@ -94,7 +94,8 @@ impl Redis {
         self
     }
 
-    /// Sets whether to send to a server without `appendonly yes`. Default: `false`, with which the relay does not start.
+    /// Sets whether to send to a server without `appendonly yes`, or as a user that may not run `INFO`. Default: `false`, with
+    /// which the relay does not start.
     ///
     /// When such a server crashes, it loses all messages since its last snapshot, although they count as delivered. Allow this only
     /// if you can afford to lose them, or if your provider keeps them in another way.

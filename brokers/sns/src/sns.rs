@@ -16,7 +16,7 @@ use crate::{
     attributes::is_filterable,
     call::{Answer, Failure, Sender, Service, answer, sdk_entries},
     entry::Entry,
-    subscriptions::Subscriptions,
+    subscriptions::{Subscriptions, is_unsubscribed},
 };
 
 /// A sink that sends messages to SNS topics. See the [crate documentation](crate). Cheap to clone.
@@ -60,7 +60,7 @@ impl Sns {
     }
 
     /// Sets whether messages are sent to an SNS topic that has no confirmed subscription, which discards them. Default: `false`, so
-    /// they wait in the outbox until the topic has one.
+    /// they wait in the outbox until the topic has one, and the client needs the permission `sns:GetTopicAttributes`.
     ///
     /// ```
     /// # fn example(sns: outbox_sns::Sns) {
@@ -118,18 +118,17 @@ impl Sink for Sns {
             )));
         }
         let arn = self.sender.destination(topic);
-        self.subscriptions.ask(&self.client, &arn).await?;
-        match self.subscriptions.reason_to_wait(&arn) {
-            Some(why) if !self.allow_loss => Err(HandlerError::unavailable(why)),
-            _ => Ok(()),
+        if self.allow_loss {
+            // The topic must still exist.
+            return is_unsubscribed(&self.client, &arn).await.map(drop);
         }
+        self.subscriptions.check(&self.client, &arn).await
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
         if let Some(first) = messages.first().filter(|_| !self.allow_loss) {
             let arn = self.sender.destination(first.topic());
-            self.subscriptions.refresh(&self.client, &arn).await;
-            if let Some(why) = self.subscriptions.reason_to_wait(&arn) {
+            if let Err(why) = self.subscriptions.check(&self.client, &arn).await {
                 return messages
                     .into_iter()
                     .for_each(|message| message.unavailable(&why));

@@ -2,68 +2,91 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use aws_sdk_sns::Client;
 use outbox::HandlerError;
+use tokio::time::{Instant, timeout};
 
 use crate::check::check;
 
-/// How long messages wait for the answer, before they are sent without it.
+/// How long messages wait for a repeated question, before the last answer is used.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What SNS last said about each topic, by its ARN.
-#[derive(Default)]
-pub(crate) struct Subscriptions(Mutex<HashMap<String, Answer>>);
+/// How long the sink sends to a topic before it asks again.
+const TRUSTED_FOR: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
-    Unsubscribed,
-    /// The topic has a subscription, or SNS withholds the number. The sink does not ask again.
-    Send,
+/// What SNS last said about each topic, by its ARN. A call holds the topic's lock while it asks, so that no other call sends meanwhile.
+#[derive(Default)]
+pub(crate) struct Subscriptions(Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Answer>>>>>);
+
+struct Answer {
+    is_unsubscribed: bool,
+    /// When the sink last asked, with or without success.
+    asked_at: Instant,
 }
 
 impl Subscriptions {
-    /// Checks that the topic exists, and notes whether it has a subscription.
-    pub(crate) async fn ask(&self, client: &Client, arn: &str) -> Result<(), HandlerError> {
-        let asked = client.get_topic_attributes().topic_arn(arn).send();
-        let response = check(format!("the SNS topic `{arn}`"), asked, |error| {
-            error.is_not_found_exception() || error.is_invalid_parameter_exception()
-        })
-        .await?;
-        let confirmed = response.and_then(|all| all.attributes?.remove("SubscriptionsConfirmed"));
-        let answer = match confirmed.as_deref() {
-            Some("0") => Answer::Unsubscribed,
-            _ => Answer::Send,
+    /// Fails if the topic's messages have to wait. Only a topic that is missing, or whose first check is denied, is not `unavailable`.
+    pub(crate) async fn check(&self, client: &Client, arn: &str) -> Result<(), HandlerError> {
+        let topic = {
+            // No code panics while holding this lock.
+            let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(topics.entry(arn.to_owned()).or_default())
         };
-        self.answers().insert(arn.to_owned(), answer);
+        let mut known = topic.lock().await;
+        let answer = match &mut *known {
+            None => {
+                let is_unsubscribed = is_unsubscribed(client, arn).await?;
+                known.insert(Answer {
+                    is_unsubscribed: is_unsubscribed.ok_or_else(|| denied(arn))?,
+                    asked_at: Instant::now(),
+                })
+            }
+            Some(last) => {
+                if last.is_unsubscribed || last.asked_at.elapsed() >= TRUSTED_FOR {
+                    last.asked_at = Instant::now();
+                    // A denial, a timeout or throttling keeps the last answer.
+                    if let Ok(Ok(Some(now))) = timeout(PATIENCE, is_unsubscribed(client, arn)).await
+                    {
+                        last.is_unsubscribed = now;
+                    }
+                }
+                last
+            }
+        };
+        if answer.is_unsubscribed {
+            return Err(HandlerError::unavailable(format!(
+                "the SNS topic `{arn}` has no confirmed subscription, so it would discard messages; subscribe to it, or set `allow_loss`"
+            )));
+        }
         Ok(())
     }
+}
 
-    /// Asks again, unless that is settled. A failed request keeps the previous answer, so throttling does not release waiting messages.
-    pub(crate) async fn refresh(&self, client: &Client, arn: &str) {
-        if self.answer(arn) != Some(Answer::Send) {
-            let _ = tokio::time::timeout(PATIENCE, self.ask(client, arn)).await;
-        }
-    }
+/// Fails if the topic does not exist, and returns `None` if the caller may not ask. A service that does not report the number of
+/// subscriptions counts as having one.
+pub(crate) async fn is_unsubscribed(
+    client: &Client,
+    arn: &str,
+) -> Result<Option<bool>, HandlerError> {
+    let asked = client.get_topic_attributes().topic_arn(arn).send();
+    let response = check(format!("the SNS topic `{arn}`"), asked, |error| {
+        error.is_not_found_exception() || error.is_invalid_parameter_exception()
+    });
+    Ok(response.await?.map(|response| {
+        let attributes = response.attributes.unwrap_or_default();
+        attributes
+            .get("SubscriptionsConfirmed")
+            .is_some_and(|count| count == "0")
+    }))
+}
 
-    /// Returns the reason if the topic's messages have to wait.
-    pub(crate) fn reason_to_wait(&self, arn: &str) -> Option<String> {
-        (self.answer(arn) == Some(Answer::Unsubscribed)).then(|| {
-            format!(
-                "the SNS topic `{arn}` has no confirmed subscription, so it would discard messages; subscribe to it, or set `allow_loss`"
-            )
-        })
-    }
-
-    fn answer(&self, arn: &str) -> Option<Answer> {
-        self.answers().get(arn).copied()
-    }
-
-    fn answers(&self) -> MutexGuard<'_, HashMap<String, Answer>> {
-        // No code panics while holding this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn denied(arn: &str) -> HandlerError {
+    HandlerError::dead_letter(format!(
+        "the caller may not read the attributes of the SNS topic `{arn}`, so the sink cannot see whether it would discard messages; grant \
+         `sns:GetTopicAttributes`, or set `allow_loss` to true to send without that check"
+    ))
 }

@@ -217,9 +217,9 @@ async fn messages_wait_while_the_server_can_evict_their_stream() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server; run scripts/test"]
-async fn a_user_who_may_only_add_entries_can_deliver() {
+async fn a_user_who_may_only_add_entries_and_see_the_settings_can_deliver() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
-    let user = "ACL SETUSER writer on >secret ~* +xadd";
+    let user = "ACL SETUSER writer on >secret ~* +xadd +info";
     server.says::<()>(user).await;
     let address = format!("redis://writer:secret@127.0.0.1:{}", server.port);
     let redis = Redis::new(Client::open(address).expect("an address"));

@@ -33,7 +33,7 @@ async fn a_server_without_appendonly_fails_the_start_unless_loss_is_allowed() {
     server.says::<()>(user).await;
     let address = format!("redis://writer:secret@127.0.0.1:{}", server.port);
     let writer = Redis::new(Client::open(address).expect("an address"));
-    for redis in [server.sink().allow_loss(true), writer] {
+    for redis in [server.sink().allow_loss(true), writer.allow_loss(true)] {
         db.publish(&Task::named("sent")).await;
         ends(&db, relay!(db, ROUTER, redis).spawn(), 1, 0).await;
     }
@@ -44,13 +44,12 @@ async fn a_server_without_appendonly_fails_the_start_unless_loss_is_allowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server; run scripts/test"]
-async fn messages_wait_while_a_new_connection_finds_no_appendonly() {
+async fn messages_wait_once_appendonly_is_turned_off() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(1)).spawn();
     db.publish(&Task::named("first")).await;
     forwarded(&db).await;
     server.says::<()>("CONFIG SET appendonly no").await;
-    server.says::<()>("CLIENT KILL TYPE normal").await;
     db.publish_all(&Task::numbered(20)).await;
     unavailable(&relay, "appendonly no").await;
     assert_eq!(server.stored().await.len(), 1);
@@ -90,6 +89,29 @@ async fn a_relay_starts_while_the_server_replays_its_file() {
     let relay = relay!(db, ROUTER, server.sink()).spawn();
     db.publish(&Task::named("sent")).await;
     server.says::<()>("CONFIG SET key-load-delay 0").await;
+    ends(&db, relay, 1, 0).await;
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_denied_check_fails_the_start_and_later_keeps_the_last_answer() {
+    let (db, server) = (Db::sqlite().await, Server::new().await);
+    let user = "ACL SETUSER writer on >secret ~* +@all -@dangerous";
+    server.says::<()>(user).await;
+    let address = format!("redis://writer:secret@127.0.0.1:{}", server.port);
+    let writer = Redis::new(Client::open(address).expect("an address"));
+    let error = try_relay!(db, ROUTER, writer.clone()).expect_err("is refused");
+    let error = error.to_string();
+    assert!(
+        error.contains("`+info`") && error.contains("`allow_loss`"),
+        "{error}"
+    );
+
+    server.says::<()>("ACL SETUSER writer +info").await;
+    let relay = relay!(db, ROUTER, writer).spawn();
+    server.says::<()>("ACL SETUSER writer -info").await;
+    db.publish(&Task::named("sent")).await;
     ends(&db, relay, 1, 0).await;
     db.remove().await;
 }

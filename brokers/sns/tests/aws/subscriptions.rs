@@ -3,9 +3,10 @@
 use outbox::sink::Sink as _;
 use outbox_tests::{
     Db,
-    forwarding::{ends, forwarded, unavailable},
+    forwarding::{ends, unavailable},
     recorder::OTHER_TASK,
-    relay,
+    relay, try_relay,
+    wait::secs,
 };
 
 use crate::{Aws, ROUTER, app, played::Played};
@@ -45,41 +46,61 @@ async fn messages_wait_for_the_first_subscription_unless_loss_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sink_sends_and_stops_asking_after_a_subscription_or_a_withheld_answer() {
-    let db = Db::sqlite().await;
-    for answer in [Ok(Some(1)), Ok(None), Err("AuthorizationError")] {
-        let service = Played::start().await;
-        service.subscriptions(answer);
-        let relay = relay!(db, ROUTER, app(service.port, "queue", "topic")).spawn();
-        db.insert_tasks(OTHER_TASK, 1).await;
-        forwarded(&db).await;
-        service.subscriptions(Ok(Some(0)));
-        db.insert_tasks(OTHER_TASK, 1).await;
-        ends(&db, relay, 2, 0).await;
-    }
+async fn a_denied_check_fails_the_start_unless_loss_is_allowed() {
+    let (db, service) = (Db::sqlite().await, Played::start().await);
+    service.subscriptions(Err("AuthorizationError"));
+    let mut app = app(service.port, "queue", "topic");
+    let error = try_relay!(db, ROUTER, app.clone()).expect_err("is refused");
+    let error = error.to_string();
+    assert!(
+        error.contains("`sns:GetTopicAttributes`") && error.contains("`allow_loss`"),
+        "{error}"
+    );
+    app.sns = app.sns.allow_loss(true);
+    db.insert_tasks(OTHER_TASK, 1).await;
+    ends(&db, relay!(db, ROUTER, app).spawn(), 1, 0).await;
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_request_keeps_the_previous_answer() {
+async fn without_a_first_answer_the_relay_starts_and_messages_wait() {
     let (db, service) = (Db::sqlite().await, Played::start().await);
-    let app = app(service.port, "queue", "topic");
     service.subscriptions(Err("Throttled"));
     db.insert_tasks(OTHER_TASK, 1).await;
-    ends(&db, relay!(db, ROUTER, app.clone()).spawn(), 1, 0).await;
-
-    // No check has had an answer yet, so the sink has to ask before it sends.
-    let relay = relay!(db, ROUTER, app.clone());
-    db.insert_tasks(OTHER_TASK, 1).await;
-    service.subscriptions(Ok(Some(0)));
-    let spawned = relay.spawn();
-    unavailable(&spawned, WHY).await;
-    spawned.shutdown().await.expect("stops");
-
-    service.subscriptions(Err("Throttled"));
-    db.insert_tasks(OTHER_TASK, 1).await;
-    let counts = relay!(db, ROUTER, app).drain().await.expect("drains");
-    assert_eq!((counts.delivered, counts.failed), (0, 0), "{counts:?}");
-    assert!(counts.released > 0, "{counts:?}");
+    let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(1)).spawn();
+    unavailable(&relay, "cannot check the SNS topic").await;
+    assert_eq!(relay.counts().delivered, 0);
+    // An answer without the number is no denial.
+    service.subscriptions(Ok(None));
+    ends(&db, relay, 1, 0).await;
     db.remove().await;
+}
+
+#[tokio::test]
+async fn the_check_is_repeated_and_a_failed_one_keeps_the_last_answer() {
+    let service = Played::start().await;
+    let app = app(service.port, "queue", "topic");
+    service.subscriptions(Ok(Some(1)));
+    for (answer, delivered) in [
+        (Ok(Some(1)), 1),
+        (Err("AuthorizationError"), 1),
+        (Ok(Some(0)), 0),
+        (Err("AuthorizationError"), 0),
+        (Ok(Some(1)), 1),
+    ] {
+        let db = Db::sqlite().await;
+        let relay = relay!(db, ROUTER, app.clone());
+        service.subscriptions(answer);
+        tokio::time::pause();
+        tokio::time::advance(secs(30)).await;
+        tokio::time::resume();
+        db.insert_tasks(OTHER_TASK, 1).await;
+        let counts = relay.drain().await.expect("drains");
+        assert_eq!(
+            (counts.delivered, counts.failed),
+            (delivered, 0),
+            "{answer:?}"
+        );
+        db.remove().await;
+    }
 }
