@@ -124,6 +124,32 @@ impl Observer {
         Ok(commits)
     }
 
+    /// The partitions that have no commit.
+    pub(super) fn uncommitted(&self) -> Result<Vec<Partition>, SourceError> {
+        let mut partitions = Vec::from_iter(self.partitions()?.to_topic_map().into_keys());
+        let commits = self.commits(&partitions)?;
+        partitions.retain(|partition| !commits.contains_key(partition));
+        Ok(partitions)
+    }
+
+    /// The offset of a partition's first record, and the one after its last.
+    pub(super) fn range(&self, (topic, number): &Partition) -> KafkaResult<(i64, i64)> {
+        self.consumer.fetch_watermarks(topic, *number, TIMEOUT)
+    }
+
+    /// The offset of the first record whose timestamp is later than this one, in milliseconds.
+    pub(super) fn first_after(
+        &self,
+        partition: &Partition,
+        time: i64,
+    ) -> Result<Option<i64>, SourceError> {
+        let mut found = offsets([partition], |mut list| {
+            list.set_all_offsets(Offset::Offset(time.saturating_add(1)))?;
+            self.consumer.offsets_for_times(list, TIMEOUT)
+        })?;
+        Ok(found.remove(partition))
+    }
+
     /// Kafka accepts this only while the group has no members.
     pub(super) fn commit(&self, offsets: &TopicPartitionList) -> KafkaResult<()> {
         self.consumer.commit(offsets, CommitMode::Sync)

@@ -98,6 +98,8 @@ impl Member {
     fn join(&mut self) -> Result<(), SourceError> {
         if let Some((topics, commits)) = self.joining.take() {
             restore::follow(&commits, &self.observer, &self.checkpoint)?;
+            let gaps = restore::recommit(&self.observer, &self.checkpoint)?;
+            self.gaps.found.extend(gaps);
             self.observer.joined();
             self.consumer
                 .subscribe(&Vec::from_iter(topics.iter().map(String::as_str)))?;
@@ -126,6 +128,7 @@ impl Member {
         }
         let mut records = Vec::new();
         let mut bytes = 0;
+        let mut newest = HashMap::new();
         let started = Instant::now();
         while records.len() < limit && bytes < BATCH_BYTES && self.failure.is_none() {
             let wait = if records.is_empty() {
@@ -140,7 +143,16 @@ impl Member {
                         record = restore::complete(record, &self.observer, &self.checkpoint)?;
                     }
                     let part = restore::part(message.topic(), message.partition());
-                    let record = record.checkpoint(part, (message.offset() + 1).to_string());
+                    record = record.checkpoint(part, (message.offset() + 1).to_string());
+                    // Timestamps need not rise with the offsets.
+                    let part = restore::time_part(message.topic(), message.partition());
+                    let time = newest
+                        .entry(part.clone())
+                        .or_insert_with(|| restore::number(&self.checkpoint, &part));
+                    *time = message.timestamp().to_millis().max(*time);
+                    if let Some(time) = time {
+                        record = record.checkpoint(part, time.to_string());
+                    }
                     self.gaps
                         .observe(message.topic(), message.partition(), message.offset());
                     records.push(record);

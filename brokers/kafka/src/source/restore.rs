@@ -1,4 +1,5 @@
-//! Moves the group back if the database has lost records that the group has committed. All functions block.
+//! Moves the group to the checkpoint if the database has lost records that the group has committed, or if Kafka has lost the commits. All
+//! functions block.
 //!
 //! The source's checkpoint has the offset after the last stored record of each partition. Those offsets cannot reveal a restore: commits
 //! also pass the markers of transactions, and members overlap during a rebalance. So the metadata of each commit has the number of records
@@ -17,8 +18,12 @@ use std::{
     time::SystemTime,
 };
 
-use outbox::source::{Checkpoint, Record, SourceError};
-use rdkafka::{Offset, TopicPartitionList, topic_partition_list::TopicPartitionListElem};
+use outbox::source::{Checkpoint, Gap, Record, SourceError};
+use rdkafka::{
+    Offset, TopicPartitionList,
+    error::{KafkaError, RDKafkaErrorCode as Code},
+    topic_partition_list::TopicPartitionListElem,
+};
 
 use super::lag::{Observer, Partition};
 
@@ -37,6 +42,15 @@ pub(super) type Commits = HashMap<Partition, Commit>;
 /// The part of the checkpoint that has this partition's offset.
 pub(super) fn part(topic: &str, partition: i32) -> String {
     format!("{topic}/{partition}")
+}
+
+/// The part of the checkpoint that has the latest timestamp among this partition's stored records, in milliseconds.
+pub(super) fn time_part(topic: &str, partition: i32) -> String {
+    format!("{topic}/{partition}/time")
+}
+
+pub(super) fn number(checkpoint: &Checkpoint, part: &str) -> Option<i64> {
+    checkpoint.get(part)?.parse().ok()
 }
 
 pub(super) fn history(checkpoint: &Checkpoint) -> Option<String> {
@@ -130,4 +144,54 @@ pub(super) fn follow(
         )
         .into()
     })
+}
+
+/// Commits the checkpoint for the partitions that have no commit. Kafka deletes the commits of a group that was empty for a week, and the
+/// group would then read records again whose ids the database has forgotten.
+///
+/// Kafka also deletes the commits of a topic that is deleted, and the stored offsets mean nothing in a new one of that name. So the group
+/// skips only records that are no newer than the stored ones. Without a stored timestamp, the start of the history takes its place.
+pub(super) fn recommit(
+    observer: &Observer,
+    checkpoint: &Checkpoint,
+) -> Result<Vec<Gap>, SourceError> {
+    let began = number(checkpoint, HISTORY).map_or(0, |nanos| nanos / 1_000_000);
+    let mut gaps = Vec::new();
+    let mut moved = TopicPartitionList::new();
+    for partition @ (topic, index) in &observer.uncommitted()? {
+        let Some(stored) = number(checkpoint, &part(topic, *index)) else {
+            continue;
+        };
+        let (start, end) = observer.range(partition)?;
+        let offset = if end < stored {
+            let text = format!(
+                "the partition {index} of the Kafka topic `{topic}` was truncated or recreated, and no longer has the offset {stored}; any \
+                 records that were unread by then are lost"
+            );
+            gaps.push(Gap::new(text, None));
+            start
+        } else {
+            let newest = number(checkpoint, &time_part(topic, *index)).unwrap_or(began);
+            let newer = observer.first_after(partition, newest)?;
+            newer.map_or(stored, |newer| newer.min(stored))
+        };
+        moved.add_partition_offset(topic, *index, Offset::Offset(offset))?;
+    }
+    if moved.count() == 0 {
+        return Ok(gaps);
+    }
+    mark(&moved, checkpoint);
+    match observer.commit(&moved) {
+        Ok(()) => Ok(gaps),
+        // The group has members, which have stored these records and are yet to commit them.
+        Err(error) if has_members(&error) => Ok(Vec::new()),
+        Err(error) => Err(format!("cannot move the group to the stored offsets: {error}").into()),
+    }
+}
+
+fn has_members(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(Code::UnknownMemberId | Code::IllegalGeneration | Code::RebalanceInProgress)
+    )
 }

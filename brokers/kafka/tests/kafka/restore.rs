@@ -162,3 +162,38 @@ async fn a_reader_does_not_continue_after_records_that_another_member_has_lost()
     pair.fails("the database lacks records").await;
     pair.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_without_offsets_continues_from_the_database() {
+    let (_brokers, mut topic) = mocked(2);
+    let mut pair = past_a_backup(&topic).await;
+    pair.stop().await;
+    pair.forget_ids().await;
+    topic.config.set("group.id", "expired");
+    pair.switch_to(topic.source(options()));
+    for partition in [0, 1] {
+        send_to(&topic, partition, 3).await;
+    }
+    pair.start().await;
+    for _ in 0..2 {
+        pair.handles(3..=3).await;
+    }
+    assert_eq!(pair.to.scalar("SELECT gaps FROM outbox_sources").await, 0);
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_topic_is_read_from_its_start_and_reported() {
+    let (_brokers, topic) = mocked(2);
+    let mut pair = past_a_backup(&topic).await;
+    pair.stop().await;
+    pair.forget_ids().await;
+    let (_brokers, recreated) = mocked(2);
+    pair.switch_to(recreated.source(options()));
+    send_to(&recreated, 0, 7).await;
+    pair.start().await;
+    pair.handles(7..=7).await;
+    let gaps = || pair.to.scalar("SELECT gaps FROM outbox_sources");
+    eventually(LONG, gaps, |gaps| *gaps == 2).await;
+    pair.stop().await;
+}

@@ -2,12 +2,17 @@
 //!
 //! The client's own types for consumers show some settings only with features that would rule out older servers.
 
-use std::{pin::pin, sync::atomic::Ordering, time::Duration};
+use std::{
+    pin::pin,
+    sync::atomic::Ordering,
+    time::{Duration, SystemTime},
+};
 
 use async_nats::{
     connection::State,
     jetstream::{
         ErrorCode,
+        consumer::SequenceInfo,
         response::Response,
         stream::{Info, RawMessage, RetentionPolicy},
     },
@@ -33,10 +38,23 @@ pub(super) struct Consumer {
 }
 
 #[derive(Debug, Default, Deserialize)]
+#[serde(from = "SequenceInfo")]
 pub(super) struct Sequences {
     /// Counts deliveries, including redeliveries.
     pub(super) consumer_seq: u64,
     pub(super) stream_seq: u64,
+    /// When the numbers last rose. The server forgets this when it restarts.
+    pub(super) last_active: Option<SystemTime>,
+}
+
+impl From<SequenceInfo> for Sequences {
+    fn from(info: SequenceInfo) -> Self {
+        Self {
+            consumer_seq: info.consumer_sequence,
+            stream_seq: info.stream_sequence,
+            last_active: info.last_active.map(Into::into),
+        }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -30,6 +30,10 @@ const TO_POLL: Duration = Duration::from_millis(100);
 /// The size of a batch, in bytes. One message may exceed it.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 
+/// The parts of the checkpoint of a reader that [counts deliveries](NatsReader::counts_deliveries). Other readers store a plain position.
+const POSITION: &str = "position";
+const DELIVERIES: &str = "deliveries";
+
 /// The reader of a [`NatsSource`].
 #[derive(Debug)]
 pub struct NatsReader {
@@ -52,14 +56,17 @@ pub struct NatsReader {
     gaps: Vec<Gap>,
     /// See [`Start::caught_up_at`].
     caught_up_at: Option<SystemTime>,
+    /// Whether the stream deletes acknowledged messages and the source has a filter. Sequence numbers then do not show what is missing.
+    counts_deliveries: bool,
 }
 
 impl NatsReader {
     pub(super) async fn open(source: NatsSource, start: &Start) -> Result<Self, SourceError> {
         source.check_names()?;
+        let position = start.checkpoint.get(POSITION).or(start.position.clone());
         let mut reader = Self {
             source,
-            position: start.position.as_deref().and_then(Position::parse),
+            position: position.as_deref().and_then(Position::parse),
             returned: 0,
             fetched: 0,
             accounted: 0,
@@ -69,13 +76,50 @@ impl NatsReader {
             next_is_large: false,
             gaps: Vec::new(),
             caught_up_at: start.caught_up_at,
+            counts_deliveries: false,
         };
         reader.sync().await?;
         if reader.position.is_none() {
             let first = reader.source.position_at(reader.returned).await?;
-            start.checkpoint.begin_at_position(first.to_string());
+            if reader.counts_deliveries {
+                let deliveries = reader.consumer.delivered.consumer_seq;
+                start.checkpoint.begin_at(POSITION, first.to_string());
+                start
+                    .checkpoint
+                    .begin_at(DELIVERIES, deliveries.to_string());
+            } else {
+                start.checkpoint.begin_at_position(first.to_string());
+            }
+        } else if let Some(Ok(deliveries)) =
+            start.checkpoint.get(DELIVERIES).as_deref().map(str::parse)
+        {
+            reader.notice_restore(deliveries).await?;
         }
         Ok(reader)
+    }
+
+    /// Reports the messages that the consumer has acknowledged after the database's last one, and that the stream has therefore deleted.
+    async fn notice_restore(&mut self, stored_deliveries: u64) -> Result<(), SourceError> {
+        let acknowledged = self.consumer.acknowledged();
+        let floor = &self.consumer.ack_floor;
+        let is_known = floor
+            .last_active
+            .is_some_and(|at| self.is_accounted_for(at));
+        if floor.consumer_seq <= stored_deliveries || acknowledged <= self.returned || is_known {
+            return Ok(());
+        }
+        // Another consumer's interest can have kept the messages.
+        let next = self.source.message_after(self.returned).await?;
+        if next.is_none_or(|message| message.sequence > acknowledged) {
+            let text = format!(
+                "the database lacks messages that the stream deleted when they were acknowledged, as after a restore; they are lost: `{}`, \
+                 among the sequences {} to {acknowledged}",
+                self.source.stream,
+                self.returned + 1
+            );
+            self.gaps.push(Gap::new(text, None));
+        }
+        Ok(())
     }
 
     /// Finds out where the reader and the consumer are in the stream.
@@ -123,6 +167,8 @@ impl NatsReader {
         self.fetched = self.returned.min(acknowledged);
         self.accounted = self.accounted.max(self.returned);
         self.consumer = consumer;
+        self.counts_deliveries =
+            !self.source.filter.is_empty() && stream.config.retention != RetentionPolicy::Limits;
         self.notice_trimming(&stream);
         Ok(())
     }
@@ -143,8 +189,8 @@ impl NatsReader {
         if record::nanos(newest_deleted) > 0 && self.is_accounted_for(newest_deleted) {
             self.accounted = self.accounted.max(state.first_sequence.saturating_sub(1));
         }
-        // The other kinds of stream constantly delete messages that the filter does not match.
-        if self.source.filter.is_empty() || stream.config.retention == RetentionPolicy::Limits {
+        // Such a stream constantly deletes messages that the filter does not match.
+        if !self.counts_deliveries {
             self.notice_gap(stream.state.first_sequence);
         }
     }
@@ -199,7 +245,13 @@ impl NatsReader {
         self.position = Some(position);
         self.returned = position.sequence;
         self.accounted = self.accounted.max(position.sequence);
-        Some(record.position(position.to_string()))
+        let record = record.position(position.to_string());
+        if !self.counts_deliveries {
+            return Some(record);
+        }
+        let deliveries = self.consumer.delivered.consumer_seq;
+        let record = record.checkpoint(POSITION, position.to_string());
+        Some(record.checkpoint(DELIVERIES, deliveries.to_string()))
     }
 
     /// Fetches messages that the consumer has delivered, but not to this reader.

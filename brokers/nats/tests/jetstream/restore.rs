@@ -2,11 +2,14 @@
 
 use std::{path::Path, process::Command};
 
-use async_nats::jetstream::Context;
+use async_nats::jetstream::{
+    Context,
+    stream::{Config, RetentionPolicy},
+};
 use outbox_nats::NatsSource;
 use outbox_tests::{eventually, sources::restore::Pair, wait::LONG};
 
-use crate::Server;
+use crate::{Server, tasks};
 
 async fn acknowledged(context: &Context, sequence: u32) {
     let floor = async || {
@@ -105,4 +108,41 @@ async fn a_stream_that_loses_its_newest_message_repeats_no_older_one() {
     pair.start().await;
     pair.handles(7..=8).await;
     assert_eq!(pair.to.scalar("SELECT gaps FROM outbox_sources").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_restored_receiver_of_a_filtered_work_queue_reports_the_lost_messages() {
+    let (_server, sink, context) = Server::with_stream().await;
+    context.delete_stream("TASKS").await.expect("deletes");
+    let config = Config {
+        retention: RetentionPolicy::WorkQueue,
+        ..tasks()
+    };
+    context.create_stream(config).await.expect("creates");
+    let source = NatsSource::new("tasks", context.client(), "TASKS", "billing");
+    let mut pair = Pair::new(sink, source.filter("lab.account")).await;
+    let gaps = "SELECT gaps FROM outbox_sources";
+    // Neither a restart nor a message of another subject is a gap.
+    for number in 1..=2 {
+        pair.start().await;
+        pair.pass(number..=number).await;
+        let other = context.publish("lab.other", "{}".into()).await;
+        other.expect("sends").await.expect("stores");
+        pair.stop().await;
+    }
+    pair.back_up().await;
+    pair.start().await;
+    pair.pass(3..=4).await;
+    acknowledged(&context, 6).await;
+    pair.stop().await;
+    assert_eq!(pair.to.scalar(gaps).await, 0);
+
+    pair.restore().await;
+    let restore = "UPDATE outbox_sources SET caught_up_at = (SELECT caught_up_at FROM backup)";
+    pair.to.execute(restore).await;
+    pair.start().await;
+    pair.pass(5..=5).await;
+    pair.stop().await;
+    assert_eq!(pair.to.scalar(gaps).await, 1);
 }
