@@ -1,6 +1,9 @@
 //! Request headers. A publisher's header never overrides a connection header or one that the sink sets.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::SystemTime,
+};
 
 use outbox::sink::Outgoing;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -35,6 +38,9 @@ const RESERVED: [&str; 8] = [
     "x-forwarded-",
     "access-control-",
 ];
+
+/// Lists the publisher's headers that the sink has encoded, as in `(city name)`. It is sent if any of the publisher's has a `%`.
+pub(crate) const ENCODED: &str = "outbox-encoded";
 
 /// Whether publishers are forbidden to set this header.
 pub(crate) fn is_reserved(name: &HeaderName) -> bool {
@@ -143,15 +149,31 @@ pub(crate) fn add_messages(
             && !is_alias(&name)
             && !is_withheld(&name)
             && !headers.contains_key(&name)
-            && let Some(value) = encoded(value, Encoding::Publisher)
         {
             added.push((name, value));
         } else if !(name.starts_with("outbox-") && headers.contains_key(name)) {
             skipped += 1;
         }
     }
-    for (name, value) in added {
-        headers.append(name, value);
+    let is_changed =
+        |value: &str| encoded(value, Encoding::Publisher).is_none_or(|sent| sent != value);
+    let changed = added.iter().filter(|(_, value)| is_changed(value));
+    let changed = BTreeSet::from_iter(changed.map(|(name, _)| name.as_str()));
+    for (name, value) in &added {
+        let encoding = if changed.contains(name.as_str()) {
+            Encoding::Reversible
+        } else {
+            Encoding::Publisher
+        };
+        if let Some(value) = encoded(value, encoding) {
+            headers.append(name, value);
+        }
+    }
+    if !changed.is_empty() || added.iter().any(|(_, value)| value.contains('%')) {
+        let list = format!("({})", Vec::from_iter(changed).join(" "));
+        if let Ok(list) = HeaderValue::from_str(&list) {
+            headers.insert(ENCODED, list);
+        }
     }
     skipped
 }

@@ -1,6 +1,6 @@
 //! Converts a verified request for the relay, without its credentials and transport headers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use outbox::source::Record;
@@ -8,7 +8,7 @@ use percent_encoding::percent_decode;
 
 use super::{request::Endpoint, scheme::Event};
 use crate::{
-    headers::{Encoding, encoded, is_login},
+    headers::{ENCODED, Encoding, encoded, is_login},
     private::{is_metadata, is_private},
 };
 
@@ -69,13 +69,22 @@ fn with_standard_headers(
     if let Some(version) = either("outbox-version", "ce-dataversion") {
         record = record.version(version);
     }
+    let listed = headers.get(ENCODED).and_then(|list| list.to_str().ok());
+    let listed = listed.map(|list| BTreeSet::from_iter(list.split(['(', ' ', ')'])));
     for (name, value) in headers
         .iter()
-        .filter(|(name, _)| is_stored(name, overrides))
+        .filter(|(name, _)| *name != ENCODED && is_stored(name, overrides))
     {
         let value = match name.as_str() {
             name if is_metadata(name) => percent_decoded(value),
             _ if !is_from_sink => value.as_bytes().to_vec(),
+            name if let Some(listed) = &listed => {
+                if listed.contains(name) {
+                    percent_decoded(value)
+                } else {
+                    value.as_bytes().to_vec()
+                }
+            }
             // These have their own encoding.
             "baggage" | "tracestate" => value.as_bytes().to_vec(),
             _ => as_published(value),
@@ -96,7 +105,8 @@ fn is_stored(header: &HeaderName, overrides: &BTreeMap<String, bool>) -> bool {
         .unwrap_or_else(|| !is_private(header))
 }
 
-/// The sink leaves a publisher's printable values unchanged, so decode only a value that its encoding can have produced.
+/// Sinks up to 0.2.0 do not list what they have encoded. They leave printable values unchanged, so decode only a value that their encoding
+/// can have produced.
 fn as_published(value: &HeaderValue) -> Vec<u8> {
     match String::from_utf8(percent_decoded(value)) {
         Ok(text) if encoded(&text, Encoding::Publisher).as_ref() == Some(value) => {

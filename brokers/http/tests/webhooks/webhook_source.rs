@@ -140,6 +140,27 @@ async fn the_sinks_percent_encoding_is_undone() {
 }
 
 #[tokio::test]
+async fn a_header_that_was_published_with_percent_encoding_keeps_it() {
+    let (db, port) = (Db::sqlite().await, free_port());
+    let mut reader = open(&serve(port, builder("hooks"))).await;
+    let payment = crate::PaymentSettled {
+        account: "a".to_owned(),
+        cents: 1,
+    };
+    for values in [["/caf%C3%A9", "a%0D%0Ab"], ["/caf%C3%A9", "café %41"]] {
+        let message = payment
+            .publication()
+            .header("a", values[0])
+            .header("b", values[1]);
+        db.publish(&message).await;
+        let sink = sink(port, false);
+        let (_, records) = tokio::join!(crate::drained(&db, &sink), take(&mut reader, 1));
+        assert_eq!(["a", "b"].map(|name| &records[0]["headers"][name]), values);
+    }
+    db.remove().await;
+}
+
+#[tokio::test]
 async fn credentials_and_transport_headers_are_not_stored() {
     let port = free_port();
     let builder = builder("hooks")
