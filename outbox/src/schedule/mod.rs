@@ -257,17 +257,9 @@ impl Scheduled {
         self.times.after(time).map(|(at, _)| at)
     }
 
-    /// Returns the ticks to publish after `last`. Ticks up to `replaced_until` were covered by another pattern, so they are skipped.
-    pub(crate) fn due(
-        &self,
-        last: DbTime,
-        replaced_until: Option<DbTime>,
-        now: DbTime,
-    ) -> Option<Due> {
-        let from = replaced_until.map_or(last, |until| until.max(last));
-        let due = self.times.due(from, now, self.recurring.all);
-        // The latest tick is always published, in case the other pattern was not a replacement.
-        due.or_else(|| self.times.due(last, now, false))
+    /// Returns the ticks to publish after `last`.
+    pub(crate) fn due(&self, last: DbTime, now: DbTime) -> Option<Due> {
+        self.times.due(last, now, self.recurring.all)
     }
 
     /// Checks that the message can be built, and that its handlers can decode it.

@@ -139,7 +139,6 @@ impl Publisher<'_> {
         let run = self.run;
         let topic = scheduled.topic();
         let now = ticks.now;
-        let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
         let mut last = ticks.of(&scheduled.id).unwrap_or(now);
         if last > now.plus(CLOCK_TOLERANCE) {
             return Err(Error::config(format!(
@@ -149,13 +148,32 @@ impl Publisher<'_> {
         }
         // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
         // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
-        if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
+        if !scheduled.has_started.load(Relaxed)
+            && let Some(until) = scheduled.replaced_until(&run.setup.schedules, ticks)
+        {
             with_session!(self.connection, "enabling a schedule", |session| {
                 session.enable_schedule(&scheduled.id, now)
             })?;
+            if until > last {
+                // The other pattern has published the ticks up to that time.
+                let skip = NextTick {
+                    schedule: &scheduled.id,
+                    from: last,
+                    to: until,
+                    messages: &[],
+                };
+                let skipped =
+                    with_session!(self.connection, "skipping replaced ticks", |session| {
+                        session.tick(&skip)
+                    })?;
+                if !skipped? {
+                    return Ok(());
+                }
+                last = until;
+            }
         }
         scheduled.has_started.store(true, Relaxed);
-        while let Some(due) = scheduled.due(last, replaced_until, now) {
+        while let Some(due) = scheduled.due(last, now) {
             let mut messages = Vec::new();
             let mut made = last;
             let mut failed = None;

@@ -12,6 +12,7 @@ on_every_database! {
         a_pattern_that_comes_back_does_not_catch_up_on_its_replacement,
         patterns_that_run_side_by_side_catch_up_after_an_outage,
         upgrading_another_service_during_an_outage_loses_no_tick,
+        a_running_pattern_loses_no_tick_to_one_that_was_added_beside_it,
     ],
     sqlite: [a_handwritten_conversion_takes_precedence],
 }
@@ -55,10 +56,9 @@ async fn let_years_pass(relay: &Relay<()>, years: u64) {
 
 async fn a_pattern_that_comes_back_does_not_catch_up_on_its_replacement(db: Db) {
     let [six, seven] = patterns();
-    // A pattern that is restored publishes its latest tick, but no earlier one.
-    for (schedule, at_once) in [(&six, 0), (&seven, 0), (&six, 1), (&seven, 1)] {
+    for schedule in [&six, &seven, &six, &seven] {
         let relay = deploy(&db, schedule).await;
-        assert_eq!(drained(&relay).await.delivered, at_once);
+        assert_eq!(drained(&relay).await.delivered, 0);
         let_years_pass(&relay, 4).await;
         assert_eq!(drained(&relay).await.delivered, 4);
     }
@@ -75,6 +75,18 @@ async fn patterns_that_run_side_by_side_catch_up_after_an_outage(db: Db) {
     }
     for schedule in [&seven, &six] {
         assert_eq!(drained(&deploy(&db, schedule).await).await.delivered, 3);
+    }
+}
+
+async fn a_running_pattern_loses_no_tick_to_one_that_was_added_beside_it(db: Db) {
+    let [six, seven] = patterns();
+    let relays = [deploy(&db, &six).await, deploy(&db, &seven).await];
+    for relay in &relays {
+        assert_eq!(drained(relay).await.delivered, 0);
+    }
+    let_years_pass(&relays[0], 1).await;
+    for relay in relays.iter().rev() {
+        assert_eq!(drained(relay).await.delivered, 1);
     }
 }
 
