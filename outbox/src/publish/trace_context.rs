@@ -9,7 +9,7 @@
     expect(unused_variables, reason = "the feature `opentelemetry` is off")
 )]
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
 
@@ -67,11 +67,25 @@ impl Unadopted {
     }
 }
 
-/// Makes a delivery's span part of the trace in the headers, if they contain one.
-pub(crate) fn adopt(span: &tracing::Span, headers: &BTreeMap<String, String>) -> Unadopted {
+/// Makes a delivery's span part of the trace in the headers, if they contain one. `delay` is the time from the publish until the message
+/// was due.
+///
+/// After a long delay, the span begins a new trace with a link instead. A job that publishes its own next run would otherwise add all its
+/// runs to one trace.
+pub(crate) fn adopt(
+    span: &tracing::Span,
+    headers: &BTreeMap<String, String>,
+    delay: Duration,
+) -> Unadopted {
     #[cfg(feature = "opentelemetry")]
-    if let Some(context) = published(headers) {
+    if let Some(mut context) = published(headers) {
+        use opentelemetry::trace::{SpanContext, TraceContextExt as _};
         use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+        if delay >= Duration::from_mins(1) {
+            link(span, headers);
+            // The context keeps its baggage.
+            context = context.with_remote_span_context(SpanContext::NONE);
+        }
         // A filter may hide the span from the OpenTelemetry layer.
         if span.set_parent(context.clone()).is_err() || !has_trace(&span.context()) {
             return Unadopted(Some(context));

@@ -105,7 +105,8 @@ async fn try_once(
         leased.row.id,
         leased.row.attempts,
     );
-    let trace = trace_context::adopt(&span, &headers);
+    let delay = leased.row.due_at.since(leased.row.created_at);
+    let trace = trace_context::adopt(&span, &headers, delay);
     // A disabled span would still call into the `log` crate each time it is entered and exited.
     let entered = if span.is_disabled() {
         Span::none()

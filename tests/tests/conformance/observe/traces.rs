@@ -11,11 +11,12 @@ use opentelemetry::{
     },
 };
 use opentelemetry_sdk::{propagation::TraceContextPropagator, trace::SdkTracerProvider};
+use outbox::testing::Kit;
 use outbox_tests::{
     Call, Db, Recorder, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    wait::{LONG, within},
+    wait::{LONG, secs, within},
 };
 use tracing::Instrument as _;
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
@@ -26,6 +27,7 @@ use crate::support::row;
 
 on_every_database![
     a_delivery_belongs_to_the_publishers_trace,
+    a_delayed_message_begins_a_new_trace,
     explicit_trace_headers_are_kept,
     headers_of_two_traces_are_never_mixed,
     without_a_trace_there_are_no_headers,
@@ -118,6 +120,26 @@ async fn a_delivery_belongs_to_the_publishers_trace(db: Db) {
             *seen.lock().expect("not poisoned"),
             [expected.clone(), expected]
         );
+    })
+    .await;
+}
+
+async fn a_delayed_message_begins_a_new_trace(db: Db) {
+    traced(move || async move {
+        let db = db.reopened().await;
+        let publish = async {
+            let task = Task::named("tomorrow");
+            db.publish(&task.publication().delay(secs(86_400))).await;
+            trace()
+        };
+        let published = publish.instrument(tracing::info_span!("request")).await;
+        let (recorder, seen) = tracing_lab();
+        let relay = relay!(db, TASKS, recorder);
+        let kit = Kit::new(relay.clone());
+        kit.advance(secs(86_400)).await.expect("the clock moves");
+        within(LONG, relay.drain()).await.expect("drains");
+        let first = seen.lock().expect("not poisoned")[0].clone();
+        assert!(first != published && first != TraceId::INVALID.to_string());
     })
     .await;
 }
