@@ -48,6 +48,9 @@ pub(crate) struct Generate {
     /// Do not notify relays on Postgres, so that messages wait for the next poll
     #[arg(long)]
     pub(crate) no_wake: bool,
+    /// Insert messages as already delivered, because change data capture reads them instead of a relay
+    #[arg(long)]
+    pub(crate) captured: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]

@@ -47,6 +47,7 @@ fn settings(args: &args::Generate, table: &str) -> Result<Settings, Failure> {
         table: table.to_owned(),
         dialects: dialects.collect(),
         wake: !args.no_wake,
+        captured: args.captured,
         max_payload: args.max_payload,
     })
 }

@@ -76,6 +76,7 @@ class _Contract:
     ordered: bool = False
     expires_ms: int | None = None
     deletes: bool = False
+    captured: bool = False
 
 
 class _Model(Protocol):
@@ -197,6 +198,13 @@ class Prepared:
         expires = _milliseconds(options.get("expires_in"), "expires_in", 1) or contract.expires_ms
         on_expiry = None if expires is None else "delete" if contract.deletes else "dead"
         lane, share = _lane_of(key if contract.ordered else None), _lane_of(_key_of(contract.tenant, message))
+        if contract.captured:
+            reason = "because change data capture reads the message immediately"
+            _ensure(self._due == (timedelta(), None), "delay" if self._due[0] else "at", f"can't be used, {reason}")
+            _ensure(expires is None, "expires_in", f"can't be used, and neither can the schema's `expires`, {reason}")
+            _ensure(period != 0, "dedup", f"must have a positive period, {reason}")
+            # Only relays use lanes and shares.
+            lane = share = 0
         headers = _headers_of(options)
         self.size = size + sum(len(text.encode()) for text in (headers, key, self.dedup_key) if text)
         self.topic = contract.topic
@@ -344,6 +352,9 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
     written: list[str] = [row_id for row_id, carried in map(json.loads, returned) if carried == token]
     if not returned:
         written = yield from link.ask("written", [[row_id, token] for row_id in rows])
+        if rows and not written:
+            # On MariaDB, the INSERT writes nothing after the transaction has ended.
+            yield from link.enlist()
     yield from link.ask("untoken", [[row_id, token] for row_id in written])
     return written
 

@@ -2,7 +2,7 @@
 
 import { Buffer } from "node:buffer";
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
-import { ask, driverOf, enlist, type OutboxTransaction } from "./drivers.js";
+import { ask, driverOf, enlist, guarded, type OutboxTransaction } from "./drivers.js";
 import { LONGEST_KEY } from "./publish.js";
 import { canonicalUuid, ensure, OutboxError, storable } from "./validate.js";
 
@@ -47,9 +47,10 @@ function inboxId(id: string, name: string): string {
 async function record(tx: OutboxTransaction, statement: string, values: (string | null)[]): Promise<boolean> {
     const driver = driverOf(tx);
     const transaction = await enlist(driver);
-    if (transaction !== undefined) await enlist(driver, transaction);
-    const row = [...values, randomBytes(16).toString("hex")];
-    const changed = await ask(driver, statement, row);
+    const row = [...values, randomBytes(16).toString("hex"), transaction ?? null];
+    const changed = await guarded(driver, () => ask(driver, statement, row));
+    // In another transaction than this one, the statement writes nothing.
+    if (transaction !== undefined && changed.length === 0) await enlist(driver, transaction);
     if (driver.dialect !== "mysql" && (changed.length > 0 || statement === "receive")) return changed.length > 0;
     const found = (await ask(driver, "received", row)).map((answer) => JSON.parse(answer) as [number, unknown, unknown, string | null]);
     const marks = [values[2], ...found.map((answer) => answer[3])].flatMap((mark) => mark ?? []);

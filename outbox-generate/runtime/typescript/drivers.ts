@@ -15,7 +15,10 @@ export class NotInTransaction extends OutboxError {
 /** Adapts the open transaction of any driver. */
 export interface OutboxDriver {
     dialect: "postgres" | "mysql" | "sqlite";
-    /** Runs a statement, and returns its rows as objects or arrays. The placeholder is `$1` on Postgres, and `?` elsewhere. */
+    /**
+     * Runs a statement, and returns its rows as objects or arrays. The placeholder is `$1` on Postgres, and `?` elsewhere. Calls that overlap
+     * must run in their order.
+     */
     run(sql: string, parameters: string[]): Promise<readonly unknown[]> | readonly unknown[];
 }
 
@@ -55,10 +58,20 @@ async function ask(driver: OutboxDriver, name: string, parameter: unknown): Prom
     );
 }
 
+/**
+ * Starts a statement together with the checks around it. No `await` lies between their starts, so the driver queues no other task's statement
+ * in between. Throws if a check finds that the transaction's savepoint is gone.
+ */
+async function together(before: Promise<unknown>[], statement: Promise<string[]>, after: Promise<unknown>[] = []): Promise<string[]> {
+    await Promise.allSettled([...before, statement, ...after]);
+    for (const check of [...before, ...after]) if (await fails(check, /does not exist/)) throw new NotInTransaction();
+    return statement;
+}
+
 /** Whether a statement fails with the expected error, which an ORM may have wrapped. */
-async function fails(driver: OutboxDriver, sql: string, expected: RegExp): Promise<boolean> {
+async function fails(statement: Promise<unknown>, expected: RegExp): Promise<boolean> {
     try {
-        await driver.run(sql, []);
+        await statement;
         return false;
     } catch (error) {
         if (expected.test(`${String(error)} ${String((error as { cause?: unknown }).cause)}`)) return true;
@@ -66,26 +79,41 @@ async function fails(driver: OutboxDriver, sql: string, expected: RegExp): Promi
     }
 }
 
+/** Runs a statement, and throws if the transaction had ended. An INSERT then leaves nothing. On Postgres, the INSERT itself checks. */
+async function guarded(driver: OutboxDriver, statement: () => Promise<string[]>): Promise<string[]> {
+    if (driver.dialect === "postgres") return statement();
+    if (driver.dialect === "mysql") {
+        // Outside a transaction, a savepoint ends with its statement.
+        const checks = ["SAVEPOINT outbox_in_transaction", "RELEASE SAVEPOINT outbox_in_transaction"];
+        return together(
+            checks.map((sql) => execute(driver, sql)),
+            statement(),
+        );
+    }
+    const [begun, result] = [execute(driver, "BEGIN"), statement()];
+    await Promise.allSettled([begun, result]);
+    if (await fails(begun, /within a transaction/)) return result;
+    await execute(driver, "ROLLBACK");
+    throw new NotInTransaction();
+}
+
+async function execute(driver: OutboxDriver, sql: string): Promise<void> {
+    await driver.run(sql, []);
+}
+
 /**
  * Throws unless a transaction is open. Postgres has no harmless statement that tells, so this returns the transaction's id there,
  * and a later statement compares its own with it.
  */
 async function enlist(driver: OutboxDriver, earlier?: string): Promise<string | undefined> {
-    if (driver.dialect === "postgres") {
-        const [id] = await answers(driver, "SELECT pg_current_xact_id()::text AS answer");
-        if (id === undefined) throw new OutboxError("the adapter's `run` returned no rows for a SELECT; return the driver's rows");
-        if (earlier !== undefined && id !== earlier) throw new NotInTransaction();
-        return id;
+    if (driver.dialect !== "postgres") {
+        await guarded(driver, () => Promise.resolve([]));
+        return undefined;
     }
-    if (driver.dialect === "mysql") {
-        // Outside a transaction, a savepoint ends with its statement.
-        await driver.run("SAVEPOINT outbox_in_transaction", []);
-        if (await fails(driver, "RELEASE SAVEPOINT outbox_in_transaction", /does not exist/)) throw new NotInTransaction();
-    } else if (!(await fails(driver, "BEGIN", /within a transaction/))) {
-        await driver.run("ROLLBACK", []);
-        throw new NotInTransaction();
-    }
-    return undefined;
+    const [id] = await answers(driver, "SELECT pg_current_xact_id()::text AS answer");
+    if (id === undefined) throw new OutboxError("the adapter's `run` returned no rows for a SELECT; return the driver's rows");
+    if (earlier !== undefined && id !== earlier) throw new NotInTransaction();
+    return id;
 }
 
-export { ask, driverOf, enlist };
+export { ask, driverOf, enlist, execute, guarded, together };

@@ -2,7 +2,7 @@
 
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import { ask, driverOf, enlist, type OutboxDriver, type OutboxTransaction } from "./drivers.js";
+import { ask, driverOf, enlist, execute, guarded, type OutboxDriver, type OutboxTransaction, together } from "./drivers.js";
 import { type Json, parseJson, writeJson } from "./json.js";
 import { MAX_PAYLOAD } from "./settings.js";
 import { canonicalUuid, checked, ensure, InvalidMessage, OutboxError, storable, type VariantTag } from "./validate.js";
@@ -58,6 +58,7 @@ interface TopicContract {
     ordered?: true;
     expiresMs?: number;
     deletes?: true;
+    captured?: true;
 }
 
 /** One version of a message. */
@@ -168,7 +169,14 @@ function prepare(contract: TopicContract, message: Json, options: PublishOptions
     }
     const expires = duration(options.expiresInMs, "expiresInMs", 1) ?? contract.expiresMs;
     const onExpiry = expires === undefined ? null : contract.deletes ? "delete" : "dead";
-    const [lane, share] = [contract.ordered ? laneOf(key) : 0, laneOf(keyOf(contract.tenant, message))];
+    if (contract.captured) {
+        const reason = "because change data capture reads the message immediately";
+        ensure(at === undefined && delay === 0, delay ? "delayMs" : "at", `can't be used, ${reason}`);
+        ensure(expires === undefined, "expiresInMs", `can't be used, and neither can the schema's \`expires\`, ${reason}`);
+        ensure(period !== 0, "dedup.periodMs", `must be positive, ${reason}`);
+    }
+    // Only relays use lanes and shares.
+    const [lane, share] = contract.captured ? [0, 0] : [contract.ordered ? laneOf(key) : 0, laneOf(keyOf(contract.tenant, message))];
     const headers = headersOf(options);
     return {
         id,
@@ -279,10 +287,12 @@ export async function publishAll(tx: OutboxTransaction, messages: Iterable<Prepa
         const written = new Set(
             driver.dialect === "mysql"
                 ? await insertOnMysql(driver, chunk)
-                : await ask(
-                      driver,
-                      "insert",
-                      Array.from(chunk, ([id, message]) => message.row(id, transaction, ticks)),
+                : await guarded(driver, () =>
+                      ask(
+                          driver,
+                          "insert",
+                          Array.from(chunk, ([id, message]) => message.row(id, transaction, ticks)),
+                      ),
                   ),
         );
         // In another transaction than this one, the INSERT writes nothing.
@@ -311,12 +321,10 @@ async function insertOnMysql(driver: OutboxDriver, chunk: Map<string, Prepared>)
         .filter(([, message]) => message.id !== undefined)
         .map(([id]) => [id]);
     // A message is also a duplicate if a subscriber still has a copy of it.
-    for (const copy of own.length ? await ask(driver, "existing_copies", own) : []) rows.delete((JSON.parse(copy) as [string])[0]);
-    const returned = await ask(
-        driver,
-        "insert",
-        Array.from(rows, ([id, message]) => message.row(id, token, 1000)),
-    );
+    for (const copy of own.length ? await guarded(driver, () => ask(driver, "existing_copies", own)) : [])
+        rows.delete((JSON.parse(copy) as [string])[0]);
+    const values = Array.from(rows, ([id, message]) => message.row(id, token, 1000));
+    const returned = await guarded(driver, () => ask(driver, "insert", values));
     const written = returned.length
         ? returned.map((row) => JSON.parse(row) as [string, string | null]).flatMap(([id, carried]) => (carried === token ? [id] : []))
         : await ask(
@@ -340,9 +348,11 @@ async function takenKeys(driver: OutboxDriver, messages: Prepared[]): Promise<Se
     const keys = keyed.map(({ topic, dedupKey, hasPeriod }) => [topic, dedupKey, Number(hasPeriod)]);
     if (keys.length === 0) return new Set();
     // If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
-    await driver.run("SAVEPOINT outbox_dedup_keys", []);
-    const seen = new Set(await ask(driver, "seen_by_key", keys));
-    await driver.run("ROLLBACK TO SAVEPOINT outbox_dedup_keys", []);
+    const seen = new Set(
+        await together([execute(driver, "SAVEPOINT outbox_dedup_keys")], ask(driver, "seen_by_key", keys), [
+            execute(driver, "ROLLBACK TO SAVEPOINT outbox_dedup_keys"),
+        ]),
+    );
     const published: string[] = [];
     const taken = new Set<string>();
     const alive = new Map<string, number>();
@@ -356,7 +366,7 @@ async function takenKeys(driver: OutboxDriver, messages: Prepared[]): Promise<Se
     }
     // Copies hold a key if every subscriber has one that is not dead.
     for (const [key, count] of alive) if (count >= (subscribers.get(key) ?? Infinity)) taken.add(key);
-    for (const row of published.length ? await ask(driver, "lock_seen", published) : [])
+    for (const row of published.length ? await guarded(driver, () => ask(driver, "lock_seen", published)) : [])
         taken.add(JSON.stringify((JSON.parse(row) as unknown[]).slice(1, 3)));
     return taken;
 }

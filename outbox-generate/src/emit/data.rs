@@ -35,7 +35,7 @@ fn list(items: impl IntoIterator<Item = String>) -> Option<String> {
 }
 
 impl Data<'_> {
-    pub(super) fn contract(&self, publisher: &Publisher<'_>) -> String {
+    pub(super) fn contract(&self, publisher: &Publisher<'_>, is_captured: bool) -> String {
         let path = |path: &KeyPath| {
             let steps = list(path.steps.iter().map(|step| self.language.string(step)));
             self.record(
@@ -60,6 +60,7 @@ impl Data<'_> {
                 "deletes",
                 self.flag(expires.is_some_and(|expires| expires.delete)),
             ),
+            ("captured", self.flag(is_captured)),
         ];
         self.record("contract", members)
     }

@@ -27,6 +27,8 @@ pub struct Settings {
     pub dialects: BTreeSet<Dialect>,
     /// Whether publishers notify relays on Postgres.
     pub wake: bool,
+    /// Whether change data capture delivers the messages instead of a relay.
+    pub captured: bool,
     /// The size limit of a payload, in bytes.
     pub max_payload: u32,
 }
@@ -50,6 +52,7 @@ pub fn generate(
     let sql = sql::statements(language, settings).map_err(|why| vec![why])?;
     let mut file = File {
         language,
+        is_captured: settings.captured,
         names: Names::new(&format!("{imports}{runtime}")),
         patterns: RefCell::default(),
         types: Vec::new(),
@@ -98,6 +101,7 @@ pub fn generate(
 
 struct File {
     language: Language,
+    is_captured: bool,
     names: Names,
     patterns: RefCell<pattern::Patterns>,
     types: Vec<String>,
@@ -140,7 +144,7 @@ impl File {
         let comment = language.comment(&format!("Publishes and parses {message}.{unchecked}"));
         let name = self.names.of_topic(language, message)?;
         let root = &scope[ROOT];
-        let contract = data.contract(publisher);
+        let contract = data.contract(publisher, self.is_captured);
         self.topics.push(match language {
             Language::TypeScript => {
                 format!("{comment}export const {name} = new Topic<{root}>({contract});")

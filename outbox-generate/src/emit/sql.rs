@@ -58,11 +58,13 @@ pub(super) fn statements(language: Language, settings: &Settings) -> Result<Stri
         {
             let name = name.trim();
             let mut sql = sql.trim().trim_end_matches(';').to_owned();
-            if (*dialect, name) == (Dialect::Postgres, "insert") {
-                sql = in_transaction(&sql);
-                if settings.wake {
-                    sql = waking(&sql, &format!("{}.{table}", schema.unwrap_or("public")));
-                }
+            if sql.starts_with("INSERT") {
+                sql = in_transaction(&sql, *dialect, language);
+            }
+            if name == "insert" && settings.captured {
+                sql = delivered(&sql, *dialect);
+            } else if (*dialect, name) == (Dialect::Postgres, "insert") && settings.wake {
+                sql = waking(&sql, &format!("{}.{table}", schema.unwrap_or("public")));
             }
             let lines =
                 Vec::from_iter(sql.lines().map(|line| language.string(&format!("{line} "))));
@@ -75,13 +77,43 @@ pub(super) fn statements(language: Language, settings: &Settings) -> Result<Stri
     Ok(language.map(entries))
 }
 
-/// Makes the INSERT write nothing unless it runs in the transaction whose id an earlier statement returned. That refuses pools and
-/// autocommit, and a ROLLBACK that another task sends between the two statements. The id takes the place of MySQL's token.
-fn in_transaction(insert: &str) -> String {
-    insert.replace(
-        "\nORDER BY n ",
-        "\n    AND (row->>9 IS NULL OR row->>9 = pg_current_xact_id()::text)\nORDER BY n ",
-    )
+/// Makes an INSERT write nothing if another task has ended the transaction since the runtime's check.
+///
+/// * Postgres compares the id that an earlier statement has returned, which also refuses pools and autocommit. For a message, the id takes the
+///   place of MySQL's token. For the inbox, it follows that token.
+/// * MariaDB has a variable. MySQL has none, so TypeScript queues its check right before the INSERT, which looks at the check's outcome.
+/// * On SQLite, a statement cannot tell, and TypeScript's check opens a transaction that it then rolls back.
+fn in_transaction(insert: &str, dialect: Dialect, language: Language) -> String {
+    match dialect {
+        Dialect::Postgres => insert
+            .replace(
+                "\nORDER BY n ",
+                "\n    AND (row->>9 IS NULL OR row->>9 = pg_current_xact_id()::text)\nORDER BY n ",
+            )
+            .replace(
+                " AS asked\nON CONFLICT",
+                " AS asked\nWHERE row->>4 IS NULL OR row->>4 = pg_current_xact_id()::text\nON CONFLICT",
+            ),
+        Dialect::Mysql => {
+            let is_open = "@@in_transaction OR NOT @@autocommit";
+            let rows = language.pick(
+                format!("IF(/*!80001 @@error_count = 0 */ /*M! {is_open} */,\n    ?, NULL)"),
+                format!("/*M! IF({is_open}, */\n    ? /*M! , NULL) */"),
+            );
+            insert.replacen("JSON_TABLE(?", &format!("JSON_TABLE({rows}"), 1)
+        }
+        Dialect::Sqlite => insert.to_owned(),
+    }
+}
+
+/// Makes the INSERT write its rows as already delivered, as the library does for a captured outbox.
+fn delivered(insert: &str, dialect: Dialect) -> String {
+    let now = match dialect {
+        Dialect::Postgres => "clock_timestamp()",
+        Dialect::Mysql => "UTC_TIMESTAMP(6)",
+        Dialect::Sqlite => "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)",
+    };
+    insert.replace("'pending', NULL", &format!("'delivered', {now}"))
 }
 
 /// Adds the notification of the library's `store/wake.rs`, whose channel and lock come from the FNV-1a hash of the table's name.

@@ -13,9 +13,11 @@ for await (const line of createInterface({ input: process.stdin })) {
     try {
         const message = topic.parse(Buffer.from(payload), topic);
         if (end) {
+            const given = { ...options, at: options.at && new Date(options.at) };
+            topic.prepare(message, given);
             connection ??= await connect();
             await connection.execute("BEGIN");
-            await topic.publish(connection.tx, message, { ...options, at: options.at && new Date(options.at) });
+            await topic.publish(connection.tx, message, given);
             await connection.execute(end);
         }
         console.log(JSON.stringify({ Ok: topic.stringify(message) }));

@@ -10,6 +10,11 @@ const message = (by: string) => ({ account: 2n ** 64n - 1n, by });
 const KEPT = "kept: é🦀 '\"\\ ? $1 %s";
 const BATCH = Array.from({ length: 1001 }, (_, n) => String(n));
 
+async function direct(sql: string, parameters: string[]): Promise<{ rows: unknown[] }> {
+    assert.ok("query" in tx);
+    return tx.query(sql, parameters);
+}
+
 /** Checks the committed messages and their order, and empties the tables. */
 async function expectStored(expected: string[]): Promise<void> {
     const text = url.startsWith("mysql") ? "CHAR" : "text";
@@ -118,6 +123,48 @@ for (const end of ["ROLLBACK", "COMMIT"]) {
     await execute(end);
     await expectStored(end === "COMMIT" ? [KEPT, ...BATCH] : []);
 }
+
+// A driver that runs statements one by one, and later. `end` gets into its queue after the first `statements` of a call.
+for (const end of ["ROLLBACK", "COMMIT"]) {
+    const dialect = url.startsWith("postgres") ? "postgres" : url.startsWith("mysql") ? "mysql" : "sqlite";
+    for (const call of [
+        (tx: OutboxTransaction) => ledgerPosted.publish(tx, message("overtaken")),
+        (tx: OutboxTransaction) => ledgerPosted.publish(tx, message("overtaken"), { id: randomUUID(), dedup: { key: "k", periodMs: 1 } }),
+        (tx: OutboxTransaction) => new Inbox("ledger").receive(tx, "overtaken"),
+    ]) {
+        for (let statements = 1; statements < 16; statements++) {
+            let [queue, count]: [Promise<unknown>, number] = [Promise.resolve(), 0];
+            const run = (sql: string, parameters: string[]): Promise<readonly unknown[]> => {
+                const rows = queue.then(async () => ("run" in tx ? tx.run(sql, parameters) : (await direct(sql, parameters)).rows));
+                queue = rows.catch(() => undefined);
+                if (++count === statements) queueMicrotask(() => void run(end, []).catch(() => undefined));
+                return rows;
+            };
+            await execute("BEGIN");
+            const error: unknown = await call({ dialect, run }).then(
+                () => undefined,
+                (error: unknown) => error,
+            );
+            await (count < statements ? run(end, []) : queue);
+            const rows = (await execute("SELECT 1 FROM outbox UNION ALL SELECT 1 FROM outbox_inbox")).length;
+            // After a ROLLBACK, the call can also fail because it does not find its rows.
+            if (end === "COMMIT" && error !== undefined) assert.ok(error instanceof NotInTransaction);
+            assert.equal(rows, end === "COMMIT" && error === undefined ? 1 : 0, `${end} after ${String(statements)}`);
+            await execute("DELETE FROM outbox");
+            await execute("DELETE FROM outbox_inbox");
+        }
+    }
+}
+
+// Calls that overlap neither refuse nor undo each other.
+await execute("BEGIN");
+await Promise.all(
+    [undefined, "a", undefined, "b"].map((key) =>
+        ledgerPosted.publish(tx, message(KEPT), { dedup: key === undefined ? undefined : { key, periodMs: 1 } }),
+    ),
+);
+assert.equal((await execute("SELECT 1 FROM outbox")).length, 4);
+await execute("ROLLBACK");
 
 if (url.startsWith("postgres")) {
     const pool = new (await import("pg")).Pool({ connectionString: url });

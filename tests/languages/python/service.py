@@ -31,9 +31,11 @@ for line in sys.stdin.buffer:
     try:
         message = topic.parse(request["payload"].encode(), topic)
         if "end" in request:
+            options = dict(option(*pair) for pair in request.get("options", {}).items())
+            topic.prepare(message, **options)
             tx, execute = connection()
             execute("BEGIN")
-            topic.publish(tx, message, **dict(option(*pair) for pair in request.get("options", {}).items()))
+            topic.publish(tx, message, **options)
             execute(request["end"])
         print(json.dumps({"Ok": topic.dumps(message)}), flush=True)
     except outbox.InvalidMessage as error:

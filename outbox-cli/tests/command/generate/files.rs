@@ -321,6 +321,7 @@ fn damaged_schemas_are_generated_or_refused_without_a_panic() {
         table: "outbox".to_owned(),
         dialects: [Dialect::Postgres].into(),
         wake: true,
+        captured: false,
         max_payload: 1,
     };
     let odd = json!([null, false, "", "#", "../%é#/%", "a://", -1, 1e300, u64::MAX, [], {}, { "$ref": "#" }, { "$ref": "#", "minItems": 1 }]);
