@@ -35,6 +35,22 @@ use crate::{
 
 /// Runs the subcommand that the arguments name.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    #[cfg(any(feature = "relay", feature = "web"))]
+    if let Some(is_server) = match &args.command {
+        Command::Relay(args) => Some(!args.once && !args.dry_run),
+        Command::Web(args) => Some(!args.dry_run),
+        _ => None,
+    } {
+        return match crate::signal::unless_stopped_early(dispatch(args)).await? {
+            Some(result) => result,
+            None if is_server => Ok(()),
+            None => Err(Failure::Failed("stopped during the start".to_owned())),
+        };
+    }
+    dispatch(args).await
+}
+
+async fn dispatch(args: Args) -> Result<(), Failure> {
     match &args.command {
         Command::Completions(args) => return install::completions(args),
         Command::ManPages(args) => return install::man_pages(args),

@@ -148,6 +148,12 @@ fn configured(
         .name(config.identity.name())
         .schedule(config.schedules.schedule.clone());
     let builder = config.identity.for_library(is_running).apply(builder);
+    let builder = config
+        .expiries
+        .iter()
+        .fold(builder, |builder, (topic, expires)| {
+            builder.received_expiry(topic, *expires)
+        });
     let builder = config.relay.apply(config.sources.add_to(builder));
     match (&config.relay.listener, &database.pool) {
         (Some(url), _) => builder.listener(url.as_str()),

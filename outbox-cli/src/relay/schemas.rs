@@ -4,9 +4,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
-use outbox::sink::Outgoing;
+use outbox::{__private::Expires, sink::Outgoing};
 use outbox_generate::Message;
 
 use super::config::Config;
@@ -20,7 +21,8 @@ pub(super) struct Schemas {
     seen: Mutex<BTreeSet<(&'static str, u32)>>,
 }
 
-/// Reads the schema files, if any are named. The destinations then validate against them, and topics get the order of their newest version.
+/// Reads the schema files, if any are named. The destinations then validate against them, and topics get the order and the
+/// expiry of their newest version.
 pub(super) fn apply(places: &[PathBuf], config: &mut Config) -> Result<(), Failure> {
     if places.is_empty() {
         return Ok(());
@@ -40,6 +42,18 @@ pub(super) fn apply(places: &[PathBuf], config: &mut Config) -> Result<(), Failu
             .is_some_and(Message::is_ordered)
     });
     config.ordered_by_schema = ordered.map(|(topic, _)| topic.clone()).collect();
+    let expiries = schemas.messages.iter().filter_map(|(topic, versions)| {
+        let expiry = versions
+            .values()
+            .next_back()?
+            .schema()
+            .terms
+            .as_ref()?
+            .expires?;
+        let after = Duration::from_millis(expiry.after_ms.unsigned_abs());
+        Some((topic.clone(), Expires::new(after, expiry.delete)))
+    });
+    config.expiries = expiries.collect();
     let schemas = Arc::new(schemas);
     config
         .destinations

@@ -97,6 +97,7 @@ impl<'c> Server<'c> {
             self.status.looked(looked);
             while self.ending.try_join_next().is_some() {}
         }
+        self.status.stops();
         tracing::info!("shutting down: waiting for in-flight messages");
         if let Some((relay, _)) = self.current.take() {
             self.ending.spawn(end(relay));

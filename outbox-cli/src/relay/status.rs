@@ -31,6 +31,7 @@ pub(crate) struct Status {
     overlap: Mutex<Option<(String, SystemTime)>>,
     /// Whether the database answered the last scan.
     has_scanned: AtomicBool,
+    is_stopping: AtomicBool,
 }
 
 impl Status {
@@ -46,6 +47,7 @@ impl Status {
             looking: Mutex::default(),
             overlap: Mutex::default(),
             has_scanned: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
         })
     }
 
@@ -62,6 +64,10 @@ impl Status {
 
     pub(crate) fn scanned(&self, has_answered: bool) {
         self.has_scanned.store(has_answered, Ordering::Relaxed);
+    }
+
+    pub(crate) fn stops(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// Records the result of a scan for new topics.
@@ -100,9 +106,10 @@ impl Status {
         safe_metrics(&self.metrics.render())
     }
 
-    /// Returns 503 while the database is unusable. `/health` says why.
+    /// Returns 503 during a shutdown, and while the database is unusable, for which `/health` gives the reason.
     fn ready(&self) -> impl IntoResponse + use<> {
         let is_ready = self.has_scanned.load(Ordering::Relaxed)
+            && !self.is_stopping.load(Ordering::Relaxed)
             && locked(&self.relay).as_ref().is_none_or(Relay::is_ready);
         let code = if is_ready {
             StatusCode::OK

@@ -58,6 +58,8 @@ mod relay_neighbours;
 #[cfg(feature = "brokers")]
 mod relay_receiving;
 #[cfg(feature = "brokers")]
+mod relay_signals;
+#[cfg(feature = "brokers")]
 mod relay_tls;
 #[cfg(feature = "brokers")]
 mod relay_webhooks;

@@ -111,8 +111,12 @@ impl Running {
 
     /// Stops the relay with SIGTERM, as an orchestrator would, and returns its log.
     pub(crate) async fn stop(mut self) -> String {
-        signal("-TERM", self.process.id().expect("it runs").into());
+        self.terminate();
         self.ended(0).await
+    }
+
+    pub(crate) fn terminate(&self) {
+        signal("-TERM", self.process.id().expect("it runs").into());
     }
 
     pub(crate) async fn kill(mut self) {

@@ -62,6 +62,14 @@ pub(crate) struct Typed {
 }
 
 impl Typed {
+    /// For a topic of which only the expiry is known.
+    pub(crate) fn expiring(expires: Option<Expires>) -> Self {
+        Self {
+            expires,
+            ..Self::default()
+        }
+    }
+
     /// The payload of a message without data. A unit struct reads only `null`, and a struct with optional fields only `{}`.
     pub(super) fn empty_payload(&self, version: u32) -> &'static str {
         let fits = |json| {

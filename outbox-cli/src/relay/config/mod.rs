@@ -43,6 +43,8 @@ pub(crate) struct Config {
     pub(crate) lines: BTreeMap<String, usize>,
     /// The topics that the files of `--schemas` declare as ordered.
     pub(crate) ordered_by_schema: BTreeSet<String>,
+    /// The expiries that `--schemas` declares, which apply to received messages.
+    pub(crate) expiries: Vec<(String, outbox::__private::Expires)>,
     pub(crate) sources: Sources,
     pub(crate) schedules: Schedules,
     #[cfg(feature = "web")]
@@ -136,6 +138,7 @@ impl Config {
             patterns,
             lines,
             ordered_by_schema: BTreeSet::new(),
+            expiries: Vec::new(),
             sources,
             schedules,
             #[cfg(feature = "web")]

@@ -8,6 +8,7 @@ use std::sync::{
 use axum::http::StatusCode;
 use outbox_tests::{
     Db, eventually,
+    process::free_port,
     wait::{LONG, secs},
 };
 use tokio::net::TcpListener;
@@ -142,4 +143,40 @@ async fn a_topic_has_the_order_of_its_schema_unless_its_entry_says_otherwise() {
         assert_eq!(accepted == [0, 1, 2], is_ordered, "{accepted:?}");
         db.remove().await;
     }
+}
+
+#[tokio::test]
+async fn a_received_message_expires_as_its_schema_says() {
+    const SECRET: &str = "whsec_AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB";
+    let (from, to, port) = (Db::sqlite().await, Db::sqlite().await, free_port());
+    let (hooks, received) = hooks().await;
+    let forward = "[forward]\n'mail.queued' = { to = 'http.hooks', ordered = false }";
+    let schemas = repository().join("tests/schemas/schemas");
+    let schemas = schemas.to_str().expect("a path");
+    let text = format!(
+        "[receive.shop]\ntopics = ['mail.queued']\nhttp = {{ listen = '127.0.0.1:{port}', secrets = ['{SECRET}'] }}\n{forward}\n{hooks}"
+    );
+    outbox(&to, &["pause", "--all"]).await.ok();
+    let receiver = Running::with(&text, |args| {
+        command(&to, &[args, &["--schemas", schemas]].concat())
+    });
+    let expiring = format!(
+        "INSERT INTO outbox (topic, payload, expires_from, expires_after_ms) VALUES ('mail.queued', '{{}}', {}, 300000)",
+        from.now()
+    );
+    from.execute(&expiring).await;
+    let text = format!(
+        "{forward}\n[http.hooks]\nurl = 'http://127.0.0.1:{port}/shop'\nallow_plain_http = true\nsecrets = ['{SECRET}']"
+    );
+    let sender = Running::start(&from, &text);
+    eventually(LONG, || to.count("1 = 1"), |stored| *stored == 1).await;
+    // The sender's five minutes pass. The schema's ten have not ended yet.
+    to.execute("UPDATE outbox SET expires_from = expires_from - 301000")
+        .await;
+    outbox(&to, &["resume", "--all"]).await.ok();
+    // An expired message of this topic is deleted. Its payload is invalid, so an attempt would leave a dead letter.
+    eventually(LONG, || to.count("1 = 1"), |left| *left == 0).await;
+    assert!(topics(&received).is_empty());
+    sender.stop().await;
+    receiver.stop().await;
 }

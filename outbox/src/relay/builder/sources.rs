@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     Error, Outbox,
+    expiry::Expires,
     handler::AnyState,
     relay::{RelayBuilder, status::sources::Shared},
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
@@ -21,6 +22,8 @@ use crate::{
 pub(in crate::relay) struct Sources {
     pub(in crate::relay) of_router: Vec<AnyReception>,
     untyped: Vec<(Arc<AnySource>, Vec<String>)>,
+    /// The expiries of the topics in `untyped`.
+    expiries: BTreeMap<String, Expires>,
 }
 
 /// One source of a relay.
@@ -45,6 +48,13 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self.sources
             .untyped
             .push((Arc::new(AnySource::of(source)), topics));
+        self
+    }
+
+    /// Gives a topic of [`receive`](Self::receive) the expiry that its schema declares, for the ready-made relay. Not part of the public API.
+    #[doc(hidden)]
+    pub fn received_expiry(mut self, topic: &str, expires: Expires) -> Self {
+        self.sources.expiries.insert(topic.to_owned(), expires);
         self
     }
 
@@ -85,7 +95,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         for (source, topics) in &self.sources.untyped {
             let mut plan = Plan::new(Arc::clone(source), outbox)?;
             for topic in topics {
-                plan.accept(topic, Typed::default(), &self.entries)?;
+                let message = Typed::expiring(self.sources.expiries.get(topic).copied());
+                plan.accept(topic, message, &self.entries)?;
             }
             plans.push(plan);
         }
