@@ -31,11 +31,27 @@ impl TestRole {
         Self { name, grantee, db }
     }
 
-    /// Creates a role with exactly the printed grants of these kinds, including those on the inbox, which it creates.
+    /// The kind of role that can publish in every way on this server.
+    pub async fn publisher_kind(db: &Db) -> Role {
+        if db
+            .scalar("SELECT count(*) /*M! + 1 */ FROM outbox WHERE 1 = 0")
+            .await
+            == 1
+        {
+            Role::MariadbPublisher
+        } else {
+            Role::Publisher
+        }
+    }
+
+    /// Creates a role with exactly the printed grants of these kinds, including any on the inbox, which it creates.
     pub async fn granted(db: &Db, kinds: &[Role]) -> Self {
         let (role, outbox) = (Self::new(db).await, db.outbox());
         each!(db, pool => outbox.migrate_inbox(pool).await).expect("creates the inbox");
-        let grants = each!(db, pool => outbox.grant_script_with_inbox(pool, kinds, &role.name));
+        let grants = each!(db, pool => match kinds {
+            [Role::Publisher | Role::MariadbPublisher] => outbox.grant_script(pool, kinds, &role.name),
+            _ => outbox.grant_script_with_inbox(pool, kinds, &role.name),
+        });
         db.execute(&grants.expect("prints the grants")).await;
         role
     }

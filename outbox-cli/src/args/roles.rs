@@ -50,6 +50,10 @@ pub(crate) struct Doctor {
 pub(crate) enum Kind {
     /// Publishes messages
     Publisher,
+    /// A publisher that can read and change all messages, which MariaDB requires for dedup keys, chosen ids, generated code and other drivers than sqlx
+    MariadbPublisher,
+    /// Receives into the inbox
+    Consumer,
     /// Publishes, cancels, reschedules, replaces and settles messages
     Application,
     /// Runs a relay
@@ -68,6 +72,8 @@ impl From<&Kind> for Role {
     fn from(kind: &Kind) -> Self {
         match kind {
             Kind::Publisher => Self::Publisher,
+            Kind::MariadbPublisher => Self::MariadbPublisher,
+            Kind::Consumer => Self::Consumer,
             Kind::Application => Self::Application,
             Kind::Relay => Self::Relay,
             Kind::Operator => Self::Operator,

@@ -213,19 +213,6 @@ async fn the_columns_of_a_publisher_are_checked(db: Db) {
     } = granted(&db, "publisher").await;
     let url = publisher.url();
     examine(&url, "publisher").await.are(&[]);
-    // MariaDB's publishers need SELECT on the table for some features.
-    if db.scalar("SELECT count(*) /*M! + 1 */ FROM outbox").await == 1 {
-        db.execute(&format!("REVOKE SELECT ON outbox FROM {grantee}"))
-            .await;
-        let found = examine(&url, "publisher").await;
-        found
-            .are(&["error missing_privileges", "warning missing_privileges"])
-            .mention("on MariaDB")
-            .fix(&db)
-            .await;
-        examine(&url, "publisher").await.are(&[]);
-        return;
-    }
     for (change, expected, mentioned) in [
         (
             "REVOKE SELECT (state) ON outbox FROM",
@@ -236,6 +223,11 @@ async fn the_columns_of_a_publisher_are_checked(db: Db) {
             "GRANT SELECT (payload) ON outbox TO",
             "warning excess_privileges",
             "payload",
+        ),
+        (
+            "GRANT UPDATE ON outbox TO",
+            "warning excess_privileges",
+            "REVOKE UPDATE ON",
         ),
         (
             "GRANT SELECT ON outbox TO",

@@ -36,7 +36,7 @@ async fn each_kind_of_role_can_run_its_commands_and_no_others(db: Db) {
     );
     const PURGE: &str = "purge --journal 0s --yes";
     for (kinds, allowed, refused) in [
-        ("publisher", "migrate --check", "pause --all"),
+        ("publisher consumer", "migrate --check", "pause --all"),
         ("application", "migrate --check", "pause --all"),
         ("relay", "stats", "journal"),
         ("operator", &repairs, "journal"),

@@ -29,7 +29,7 @@ async fn a_first_install_is_closed_and_printed_grants_do_not_fail_a_migration(db
     let mut scripts = Vec::new();
     for kinds in [
         "publisher",
-        "publisher --inbox",
+        "publisher consumer",
         "application",
         "relay journal-purger",
         "privacy auditor",

@@ -47,7 +47,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`grant_script`](Self::grant_script).
+    /// See [`grant_script`](Self::grant_script). Also fails for a publisher that is not a [`Role::Consumer`] too.
     pub fn grant_script_with_inbox(
         &self,
         pool: &impl DatabasePool,
@@ -81,24 +81,25 @@ fn script(
             "cannot grant privileges to {name:?}: {reason}; pass the name of one database role"
         ))
     })?;
+    let has_any = |kinds: [Role; 2]| kinds.iter().any(|kind| roles.contains(kind));
+    if has_inbox
+        && has_any([Role::Publisher, Role::MariadbPublisher])
+        && !has_any([Role::Consumer, Role::Application])
+    {
+        return Err(Error::config(
+            "a publisher has no access to the inbox, which can hold stored responses; if the role receives into it, add the kind `consumer`",
+        ));
+    }
     let mut lines = Vec::from_iter(catalog.schema_grant(&grantee));
     for purpose in Purpose::of(roles, catalog.dialect()) {
-        if has_inbox || !purpose.needs_inbox() {
+        if has_inbox || purpose.is_essential || !purpose.needs_inbox() {
             let need = if purpose.is_essential {
                 "Required"
             } else {
                 "Optional"
             };
             lines.push(format!("-- {need}: {}.", purpose.text));
-            for grant in catalog.grants(&purpose.privileges(), &grantee) {
-                lines.push(match purpose.is_only_for_mariadb {
-                    // Only MariaDB runs the text of this comment. USAGE grants nothing, and keeps the statement valid on MySQL.
-                    true => grant
-                        .replacen("GRANT ", "GRANT USAGE /*M! , ", 1)
-                        .replacen(" ON ", " */ ON ", 1),
-                    false => grant,
-                });
-            }
+            lines.extend(catalog.grants(&purpose.privileges(), &grantee));
         }
     }
     Ok(lines.join("\n") + "\n")

@@ -24,10 +24,6 @@ pub(crate) trait Catalog: Send + Sync {
     /// Fails with a configuration error if the outbox cannot run on this engine or version.
     async fn check_engine(&self) -> Result<(), Error>;
 
-    async fn is_mariadb(&self) -> Result<bool, Error> {
-        Ok(false)
-    }
-
     /// Fails with a configuration error if a relay cannot deliver from a message table of this structure.
     async fn check_structure(&self) -> Result<(), Error> {
         Ok(())

@@ -1,13 +1,16 @@
 //! The privileges that each kind of role needs. A relay's startup check, the printed grants and the doctor all read this one table.
 
-use self::Role::{Application, Auditor, JournalPurger, Operator, Privacy, Publisher, Relay};
+use self::Role::{
+    Application, Auditor, Consumer, JournalPurger, MariadbPublisher, Operator, Privacy, Publisher,
+    Relay,
+};
 use super::{Dialect, Uses};
 
 /// A kind of database role. One database role can be of several kinds. See [Privileges](crate::docs::privileges).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Role {
-    /// Publishes messages. Except on MariaDB, it cannot read their keys, payloads, headers or errors.
+    /// Publishes messages. It cannot read or change their keys, payloads, headers or errors.
     Publisher,
     /// A publisher that also reads, cancels, reschedules or replaces messages, or settles them in a handler's own transaction.
     Application,
@@ -21,6 +24,11 @@ pub enum Role {
     Privacy,
     /// Deletes old journal entries. Add this kind to a relay or an operator.
     JournalPurger,
+    /// A publisher that can also read and change all messages. MariaDB requires that for a dedup key, a chosen id, generated code or a driver other
+    /// than sqlx.
+    MariadbPublisher,
+    /// Receives into the inbox, and can read the results and responses that are stored there.
+    Consumer,
 }
 
 /// One privilege on one table, or on one of its columns. The table has its default name, such as `outbox_relays`.
@@ -42,11 +50,11 @@ pub(crate) struct Purpose {
     /// Whether a relay with these uses refuses to start without these privileges.
     is_checked: fn(Uses) -> bool,
     only_on: Option<Dialect>,
-    /// Whether MySQL, which has the same dialect, does without these privileges.
-    pub(crate) is_only_for_mariadb: bool,
     tables: &'static [(&'static str, &'static str)],
     /// The columns of the message table that the role reads, if it needs no SELECT on the whole table.
     columns: &'static [&'static str],
+    /// Likewise, the columns that it updates.
+    updated_columns: &'static [&'static str],
 }
 
 const HISTORY: &str = "outbox_history";
@@ -71,6 +79,9 @@ const LOOKED_UP: &[&str] = &[
     "expires_after_ms",
 ];
 
+/// The columns with which a publisher on MySQL tells its new rows from existing ones.
+const MARKED: &[&str] = &["attempts", "fencing_token"];
+
 /// The columns that hold or quote the application's data.
 const CONTENTS: &[&str] = &["key", "payload", "headers", "errors"];
 
@@ -82,6 +93,8 @@ const KINDS: &[Role] = &[
     Auditor,
     Privacy,
     JournalPurger,
+    MariadbPublisher,
+    Consumer,
 ];
 
 const OPTIONAL: Purpose = Purpose {
@@ -90,9 +103,9 @@ const OPTIONAL: Purpose = Purpose {
     is_essential: false,
     is_checked: |_| false,
     only_on: None,
-    is_only_for_mariadb: false,
     tables: &[],
     columns: &[],
+    updated_columns: &[],
 };
 
 const ESSENTIAL: Purpose = Purpose {
@@ -111,7 +124,7 @@ const PURPOSES: &[Purpose] = &[
     },
     Purpose {
         text: "publish messages",
-        roles: &[Publisher],
+        roles: &[Publisher, MariadbPublisher],
         tables: &[("outbox", "INSERT")],
         columns: LOOKED_UP,
         ..ESSENTIAL
@@ -124,20 +137,18 @@ const PURPOSES: &[Purpose] = &[
     },
     Purpose {
         text: "publish with a dedup key, a chosen id, generated code or a driver other than sqlx",
-        roles: &[Publisher],
+        roles: &[Publisher, MariadbPublisher],
         only_on: Some(Dialect::Mysql),
-        tables: &[("outbox", "UPDATE")],
+        updated_columns: MARKED,
         ..OPTIONAL
     },
-    // These publishes use INSERT ... RETURNING, for which MariaDB requires SELECT on every inserted column.
+    // These publishes use RETURNING and ON DUPLICATE KEY UPDATE, for which MariaDB requires both privileges on every inserted column.
     Purpose {
-        text: "publish with a dedup key, a chosen id, generated code or a driver other than sqlx on MariaDB, where the role must \
-               then be able to read payloads",
-        roles: &[Publisher],
+        text: "read and change all messages, which MariaDB requires for some ways of publishing",
+        roles: &[MariadbPublisher],
         only_on: Some(Dialect::Mysql),
-        is_only_for_mariadb: true,
-        tables: &[("outbox", "SELECT")],
-        ..OPTIONAL
+        tables: &[("outbox", "SELECT, UPDATE")],
+        ..ESSENTIAL
     },
     Purpose {
         text: "cancel, reschedule, replace and settle messages",
@@ -154,9 +165,15 @@ const PURPOSES: &[Purpose] = &[
     },
     Purpose {
         text: "receive into the inbox",
-        roles: &[Publisher, Application],
+        roles: &[Application],
         tables: &[(INBOX, UPSERT)],
         ..OPTIONAL
+    },
+    Purpose {
+        text: "receive into the inbox, and read what it has stored",
+        roles: &[Consumer],
+        tables: &[(INBOX, UPSERT)],
+        ..ESSENTIAL
     },
     Purpose {
         text: "deliver messages",
@@ -324,6 +341,12 @@ impl Purpose {
     pub(crate) fn privileges(&self) -> Vec<Privilege> {
         let mut privileges = distinct(self.tables.iter().copied());
         privileges.extend(self.columns.iter().copied().map(Privilege::to_read));
+        privileges.extend(
+            self.updated_columns
+                .iter()
+                .copied()
+                .map(Privilege::to_update),
+        );
         privileges
     }
 
@@ -370,10 +393,19 @@ impl Privilege {
         }
     }
 
-    /// SELECT on each column that a publisher needs, and on each one that it must not read.
+    /// UPDATE on a column of the message table.
+    fn to_update(column: &'static str) -> Self {
+        Self {
+            action: "UPDATE",
+            ..Self::to_read(column)
+        }
+    }
+
+    /// The privileges on columns that a publisher needs, and SELECT on each column that it must not read.
     pub(crate) fn on_columns() -> Vec<Self> {
         let columns = LOOKED_UP.iter().chain(CONTENTS).copied();
-        columns.map(Self::to_read).collect()
+        let updates = MARKED.iter().copied().map(Self::to_update);
+        columns.map(Self::to_read).chain(updates).collect()
     }
 
     /// The same privilege on the whole table, which includes this one.

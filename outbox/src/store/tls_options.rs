@@ -9,6 +9,16 @@ const CLIENT: [&str; 4] = ["sslcert", "ssl-cert", "sslkey", "ssl-key"];
 const POSTGRES_CA: &[&str] = &["sslrootcert", "ssl-root-cert", "ssl-ca"];
 const MYSQL_CA: &[&str] = &["ssl-ca", "sslca"];
 
+/// The values of PGSSLMODE. sqlx takes any other for `prefer`, whereas it refuses one in a URL.
+const POSTGRES_MODES: [&str; 6] = [
+    "disable",
+    "allow",
+    "prefer",
+    "require",
+    "verify-ca",
+    "verify-full",
+];
+
 /// The options with which libpq refuses a server that does not prove its identity, and their variables.
 const UNSUPPORTED: [(&str, &str); 4] = [
     ("channel_binding", "PGCHANNELBINDING"),
@@ -38,6 +48,19 @@ pub fn ignored(url: &str, place: &str) -> Vec<String> {
     let unverified = (!mode.starts_with("verify"))
         .then(|| format!("the server's certificate is checked only with `{verify}`"));
     let mut found = Vec::new();
+    let has_own_mode = parameters(url).any(|(name, _)| MODE.contains(&name));
+    if !has_own_mode && !mode.is_empty() && !POSTGRES_MODES.contains(&&*mode) {
+        found.push(format!(
+            "PGSSLMODE is ignored for {place}, because {mode:?} is not a mode; use one of {}",
+            POSTGRES_MODES.join(", ")
+        ));
+    }
+    if mode.is_empty() && variable(url, "PGREQUIRESSL").is_some_and(|value| value.starts_with('1'))
+    {
+        found.push(format!(
+            "PGREQUIRESSL is ignored for {place}; use `{verify}`"
+        ));
+    }
     let unsupported = format!("the driver does not support it; remove it, and use `{verify}`");
     for (_, name) in UNSUPPORTED {
         if variable(url, name).is_some_and(|value| is_demand(&value)) {

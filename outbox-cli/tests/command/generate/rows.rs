@@ -5,9 +5,10 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use outbox::{HandlerError, Message, Router, State};
+use outbox::{HandlerError, Message, Router, State, operator::Role};
 use outbox_tests::{
     Db, each, eventually, on_every_database, relay,
+    roles::TestRole,
     wait::{HARDLY_EVER, LONG, millis},
 };
 use serde_json::{Value, json};
@@ -25,6 +26,8 @@ on_every_database! {
         generated_code_writes_the_same_rows_as_rust,
         #[ignore = "needs Node and Python; run scripts/test"]
         three_languages_share_the_order_of_a_key,
+        #[ignore = "needs Node and Python; run scripts/test"]
+        generated_code_for_a_captured_outbox_writes_delivered_rows_and_refuses_delays,
     ],
     // The tests use the drivers with their defaults, which include named prepared statements.
     unpooled: [
@@ -237,7 +240,11 @@ fn posted(by: &str, end: &str) -> Value {
 }
 
 async fn generated_code_needs_only_the_grants_of_a_publisher(db: Db) {
-    let publisher = granted(&db, "publisher").await.db;
+    let kind = match TestRole::publisher_kind(&db).await {
+        Role::Publisher => "publisher",
+        _ => "mariadb-publisher",
+    };
+    let publisher = granted(&db, kind).await.db;
     let keyed = json!({ "dedup": { "key": "once", "periodMs": 3_600_000 } });
     for language in LANGUAGES {
         let project = project(language, &db, "outbox").await;
@@ -248,6 +255,38 @@ async fn generated_code_needs_only_the_grants_of_a_publisher(db: Db) {
             service.ask(&request).await.expect("it is valid");
         }
         assert_eq!(db.execute("DELETE FROM outbox").await, 2, "{language:?}");
+    }
+}
+
+async fn generated_code_for_a_captured_outbox_writes_delivered_rows_and_refuses_delays(db: Db) {
+    let db = for_node(db).await;
+    let options = [
+        "--captured",
+        "--dialect",
+        db.pick("postgres", "mysql", "sqlite"),
+    ];
+    for language in LANGUAGES {
+        let project = Project::generated(language, &options).await;
+        let mut service = project.service(Some(&db)).await;
+        service
+            .ask(&posted("captured", "COMMIT"))
+            .await
+            .expect("it is valid");
+        let mut request =
+            json!({ "topic": Bounced::TOPIC, "payload": r#"{"Soft":1}"#, "end": "COMMIT" });
+        let captured =
+            "DELETE FROM outbox WHERE state = 'delivered' AND settled_at IS NOT NULL AND lane = 0";
+        for options in [
+            json!({ "delayMs": 604_800_000 }),
+            json!({ "expiresInMs": 60_000 }),
+            json!({ "dedup": { "key": "once", "periodMs": 0 } }),
+        ] {
+            request["options"] = options;
+            let error = service.ask(&request).await.expect_err("is refused");
+            assert!(error.contains("change data capture"), "{error}");
+        }
+        drop(service);
+        assert_eq!(db.execute(captured).await, 1, "{language:?}");
     }
 }
 

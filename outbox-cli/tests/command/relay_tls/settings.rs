@@ -226,3 +226,27 @@ async fn a_server_certificate_that_is_a_ca_is_explained() {
         .await;
     assert!(ran.fails(2).contains("CA:FALSE"), "{}", ran.shown());
 }
+
+#[tokio::test]
+async fn a_tls_mode_in_the_environment_that_the_driver_would_ignore_is_refused() {
+    for (name, value, query, is_refused) in [
+        ("PGSSLMODE", "verify_full", "", true),
+        ("PGSSLMODE", "required", "", true),
+        ("PGREQUIRESSL", "1", "", true),
+        ("PGSSLMODE", "verify-full", "", false),
+        ("PGSSLMODE", "verify_full", "?sslmode=verify-full", false),
+        ("PGREQUIRESSL", "1", "?sslmode=require", false),
+    ] {
+        let url = format!("postgres://app@127.0.0.1:{}/shop{query}", free_port());
+        let args = ["stats", "--database", &url];
+        let mut command = bare(&args);
+        command.env(name, value);
+        let ran = run_with(command, &args, "").await;
+        let expected = if is_refused {
+            format!("{name} is ignored")
+        } else {
+            "cannot connect".to_owned()
+        };
+        assert!(ran.err.contains(&expected), "{}", ran.shown());
+    }
+}

@@ -204,10 +204,7 @@ async fn examine_tables(
 ) -> Result<Vec<Finding>, Error> {
     let asked = [Privilege::all(), Privilege::on_columns()].concat();
     let role = catalog.current_role(&asked).await?;
-    let mut purposes = Purpose::of(roles, catalog.dialect());
-    if !catalog.is_mariadb().await? {
-        purposes.retain(|purpose| !purpose.is_only_for_mariadb);
-    }
+    let purposes = Purpose::of(roles, catalog.dialect());
     let review = Review {
         catalog,
         role: &role,

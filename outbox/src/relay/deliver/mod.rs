@@ -9,6 +9,7 @@ mod batches;
 pub(super) mod call;
 mod checks;
 pub(super) mod dispatch;
+mod encoded;
 mod expiry;
 mod hangs;
 pub(super) mod leased;

@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::OnceLock};
 
+use super::encoded;
+
 /// A passage is masked if its words have this many characters together. Shorter ones occur in any text.
 const SHORTEST_PASSAGE: usize = 3;
 
@@ -30,8 +32,13 @@ impl Secrets {
         }
     }
 
-    /// Replaces each passage that consists of the payloads' words with `***`.
+    /// Replaces each passage that consists of the payloads' words with `***`, also if it is encoded.
     pub(super) fn mask(&self, text: &str) -> String {
+        let text = encoded::mask(text, |decoded| self.mask_words(decoded) != decoded);
+        self.mask_words(&text)
+    }
+
+    fn mask_words(&self, text: &str) -> String {
         let words = words(text);
         let words = Vec::from_iter(
             words
@@ -123,6 +130,18 @@ mod tests {
             ),
             ("Key (id)=(bob_smith) exists", "Key (id)=(***) exists"),
             ("顧客山田太郎が", "顧客***が"),
+            (
+                "url (http://a/b?q=Zo%C3%AB) failed",
+                "url (http://a/b?q=***) failed",
+            ),
+            (r"no Zo\u00eb, Zo\u{eb} or Zo&#235;", "no ***, *** or ***"),
+            ("sent [90, 111, 195, 171] twice", "sent ***] twice"),
+            ("token YW5uQGV4YW1wbGUuY29t refused", "token *** refused"),
+            ("key 0x4265726c696e exists", "key 0x*** exists"),
+            (
+                "request 5f2c9e01d4 at 100% load",
+                "request 5f2c9e01d4 at 100% load",
+            ),
             ("status 503 after 7 tries", "status 503 after 7 tries"),
         ] {
             assert_eq!(secrets.mask(text), expected);

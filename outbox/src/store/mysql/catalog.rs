@@ -45,10 +45,6 @@ impl Catalog for Mysql {
         server(self).await.map(drop)
     }
 
-    async fn is_mariadb(&self) -> Result<bool, Error> {
-        Ok(server(self).await? == Server::MariaDb)
-    }
-
     async fn read_only_fix(&self) -> Result<Option<String>, Error> {
         const OPERATION: &str = "reading the database's options";
         let mut connection = self.lend().await.context(OPERATION)?;

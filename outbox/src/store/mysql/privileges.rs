@@ -96,7 +96,7 @@ async fn probe(
     privilege: Privilege,
 ) -> Result<(), sqlx::Error> {
     let table = store.table_name(privilege.table);
-    let column = column(privilege.table);
+    let column = privilege.column.unwrap_or(column(privilege.table));
     let write = match privilege.action {
         "INSERT" => format!("INSERT INTO {table} (`{column}`) VALUES (NULL)"),
         "UPDATE" => format!("UPDATE {table} SET `{column}` = NULL WHERE FALSE LIMIT 1"),
@@ -124,10 +124,10 @@ async fn run(connection: &mut MySqlConnection, sql: String) -> Result<(), sqlx::
     connection.execute(AssertSqlSafe(sql)).await.map(drop)
 }
 
-/// A column that a probe can name. If relays update the table, it is one that they change.
+/// A column that a probe can name. If relays update the table, it is one that they change, and that a publisher does not.
 fn column(table: &str) -> &'static str {
     match table {
-        "outbox" => "attempts",
+        "outbox" => "state",
         "outbox_history" => "version",
         "outbox_inbox" => "handled_at",
         "outbox_lanes" | "outbox_locks" => "holder",

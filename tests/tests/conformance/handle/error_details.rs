@@ -122,7 +122,9 @@ async fn an_error_that_quotes_a_sealed_payload_is_masked(db: Db) {
                 }
             }),
             recorder: Recorder::new(|_| async {
-                Err::<(), _>(HandlerError::dead_letter(format!("refused {CARD}")))
+                let in_url = String::from_iter(CARD.bytes().map(|byte| format!("%{byte:02X}")));
+                let text = format!("refused {CARD} at /cards?number={in_url}");
+                Err::<(), _>(HandlerError::dead_letter(text))
             }),
         };
         let relay = relay!(db, ROUTER, state; outbox(&outbox)).spawn();
@@ -135,7 +137,7 @@ async fn an_error_that_quotes_a_sealed_payload_is_masked(db: Db) {
     for text in [stored, logged] {
         assert!(text.contains("refused ***"), "{text}");
         assert!(
-            !text.contains(CARD) && !text.contains("5500 0000"),
+            !text.contains(CARD) && !text.contains("5500 0000") && !text.contains("%3"),
             "{text}"
         );
     }

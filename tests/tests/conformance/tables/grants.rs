@@ -50,7 +50,7 @@ async fn granted(db: &Db, kinds: &[Role]) -> Db {
 
 async fn the_printed_grants_are_sufficient(db: Db) {
     let roles = [
-        granted(&db, &[Role::Publisher]).await,
+        granted(&db, &[TestRole::publisher_kind(&db).await]).await,
         granted(&db, &[Role::Relay, Role::JournalPurger]).await,
         granted(&db, &[Role::Operator]).await,
         granted(&db, &[Role::Auditor]).await,

@@ -3,6 +3,7 @@
 use outbox::{
     Outbox,
     driver::{Answering, Dialect, Driver, DriverError},
+    inbox::Inbox,
     operator::Role,
     publish::{Enlist, Enlisted, Fate, Publication},
 };
@@ -32,12 +33,7 @@ on_every_database! {
 }
 
 async fn a_publisher_reads_no_contents(db: Db) {
-    let role = TestRole::new(&db).await;
-    let grants = each!(db, pool => db.outbox().grant_script(pool, &[Role::Publisher], &role.name));
-    // This leaves out the optional grant that only MariaDB runs.
-    db.execute(&grants.expect("prints").replace("/*M!", "/*"))
-        .await;
-    let publisher = role.db;
+    let publisher = TestRole::granted(&db, &[Role::Publisher]).await.db;
     publisher.publish(&Task::named("secret")).await;
     for (column, is_readable) in [
         ("id", true),
@@ -50,6 +46,27 @@ async fn a_publisher_reads_no_contents(db: Db) {
         let read = each!(publisher, pool => sqlx::query(sql).execute(pool).await.map(drop));
         assert_eq!(read.is_ok(), is_readable, "{column}: {read:?}");
     }
+    for sql in [
+        "UPDATE outbox SET payload = '{}'",
+        "SELECT result FROM outbox_inbox",
+    ] {
+        let ran = each!(publisher, pool => sqlx::query(sql).execute(pool).await.map(drop));
+        let error = ran.expect_err(sql).to_string();
+        assert!(error.contains("denied"), "{error}");
+    }
+    let outbox = db.outbox();
+    let script = each!(db, pool => outbox.grant_script_with_inbox(pool, &[Role::Publisher], "a"));
+    let error = script.expect_err("is refused").to_string();
+    assert!(error.contains("`consumer`"), "{error}");
+
+    let mut tx = TestRole::granted(&db, &[Role::Consumer])
+        .await
+        .db
+        .begin()
+        .await;
+    let received = Inbox::new("billing").receive("one", &mut tx).await;
+    assert!(received.expect("the grants are sufficient").is_first());
+    tx.rollback().await;
 }
 
 /// Makes the library use the statements for other drivers than sqlx.
@@ -112,7 +129,8 @@ async fn expect_new(publisher: &Db, outbox: &Outbox, messages: &[Publication<'_>
 }
 
 async fn a_publisher_can_use_every_option(db: Db) {
-    let publisher = TestRole::granted(&db, &[Role::Publisher]).await.db;
+    let kind = TestRole::publisher_kind(&db).await;
+    let publisher = TestRole::granted(&db, &[kind]).await.db;
     let (outbox, task) = (db.outbox(), Task::named("a"));
     let account = "a".to_owned();
     let ordered = AccountChanged { account, number: 1 };
