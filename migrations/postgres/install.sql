@@ -121,12 +121,11 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     newest bigint := pg_sequence_last_value('"public"."outbox_clock"');
     first bigint := date_part('epoch', clock_timestamp()) * 1000000;
-    further integer := LEAST(GREATEST(messages, 1), 1000) - 1;
 BEGIN
     IF newest - first BETWEEN 0 AND 60000000 THEN
-        first := (SELECT max(nextval('"public"."outbox_clock"')) FROM generate_series(0, further)) - further;
+        first := (SELECT max(nextval('"public"."outbox_clock"')) - count(*) + 1 FROM generate_series(1, LEAST(messages, 1000)));
     ELSE
-        newest := setval('"public"."outbox_clock"', first + further);
+        newest := setval('"public"."outbox_clock"', first + LEAST(GREATEST(messages, 1), 1000) - 1);
     END IF;
     RETURN timestamptz 'epoch' + first * interval '1 microsecond';
 END
@@ -169,7 +168,9 @@ BEGIN
     IF broken IS NOT NULL THEN
         RAISE check_violation USING MESSAGE = 'new row for relation "outbox" breaks a rule of the outbox: ' || broken;
     END IF;
-    IF TG_OP = 'INSERT' AND NEW.key IS NOT NULL AND NEW.message_id IS NULL AND NEW.state = 'pending'
+    IF NEW.key IS NULL THEN
+        RETURN NEW;
+    ELSIF TG_OP = 'INSERT' AND NEW.message_id IS NULL AND NEW.state = 'pending'
         AND (NEW.available_at BETWEEN statement_timestamp() AND clock_timestamp()
             OR clock_timestamp() < statement_timestamp() AND NEW.available_at < statement_timestamp() + interval '1 second')
     THEN
