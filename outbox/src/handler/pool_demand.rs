@@ -17,7 +17,7 @@ use sqlx::Pool;
 #[derive(Debug, Default)]
 pub(crate) struct PoolDemand {
     /// For each pool, the concurrency of each handler that uses it.
-    pools: Mutex<HashMap<usize, HashMap<&'static str, usize>>>,
+    pools: Mutex<HashMap<usize, HashMap<usize, usize>>>,
     has_warned: AtomicBool,
 }
 
@@ -27,6 +27,8 @@ pub(crate) struct PoolUser {
     pub(crate) demand: Arc<PoolDemand>,
     /// The topic, with the subscriber's name if there is one.
     pub(crate) topic: &'static str,
+    /// The handler's number in its relay. The variants of an enum have one handler, and share its limit.
+    pub(crate) handler: usize,
     pub(crate) handler_concurrency: Option<usize>,
     pub(crate) relay_concurrency: usize,
 }
@@ -45,7 +47,7 @@ impl PoolUser {
             let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
             let handlers = pools.entry(address).or_default();
             handlers.insert(
-                self.topic,
+                self.handler,
                 self.handler_concurrency.unwrap_or(self.relay_concurrency),
             );
             handlers.values().copied().fold(0, usize::saturating_add)

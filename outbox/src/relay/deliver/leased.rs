@@ -299,6 +299,7 @@ impl Leased {
                 pool_user: PoolUser {
                     demand: Arc::clone(&setup.pool_demand),
                     topic: served.display_name,
+                    handler: served.limiter.number,
                     handler_concurrency: served.limiter.concurrency(),
                     relay_concurrency: setup.config.concurrency,
                 },

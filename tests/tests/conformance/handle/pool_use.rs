@@ -35,6 +35,14 @@ macro_rules! handler {
     };
 }
 
+#[derive(outbox::Event)]
+#[expect(dead_code, reason = "the handler ignores its message")]
+enum Trade {
+    Sold(Sold),
+    Returned(Returned),
+}
+
+handler!(three_trades, Trade, concurrency = 3);
 handler!(unlimited, Sold);
 handler!(three_sales, Sold, concurrency = 3);
 handler!(two_returns, Returned, concurrency = 2);
@@ -44,6 +52,7 @@ async fn without_transaction(_: Returned) {}
 
 static UNLIMITED: Router<SqlitePool> = outbox::router![unlimited, without_transaction];
 static THREE: Router<SqlitePool> = outbox::router![three_sales, without_transaction];
+static THREE_OF_AN_ENUM: Router<SqlitePool> = outbox::router![three_trades];
 static THREE_AND_TWO: Router<SqlitePool> = outbox::router![three_sales, two_returns];
 
 fn pool(db: &Db) -> SqlitePool {
@@ -64,6 +73,7 @@ async fn handlers_that_can_take_the_whole_pool_cause_one_warning(db: Db) {
         ),
         (&UNLIMITED, 4, None),
         (&THREE, 64, None),
+        (&THREE_OF_AN_ENUM, 64, None),
         (
             &THREE_AND_TWO,
             64,
