@@ -45,6 +45,14 @@ async fn rates_and_causes_fit_100_columns() {
             .all(|line| line.chars().count() <= 100 || line.starts_with("  outbox ")),
         "{shown}"
     );
+    let after_name = shown
+        .lines()
+        .skip_while(|line| !line.starts_with("  name: "))
+        .nth(1);
+    assert!(
+        after_name.is_some_and(|line| line == "        irmed-by-supplier"),
+        "{shown}"
+    );
     let command = format!("outbox dead reasons --topic {long}\n");
     for text in [
         "10000+",

@@ -130,7 +130,8 @@ fn relays(stats: &Stats) -> String {
     if stats.relays.is_empty() {
         return "no relay was seen in the last 30 s\n".to_owned();
     }
-    let mut rows = Vec::new();
+    // The table would wrap a long value to its left edge. So it gets an empty row for each, which the value then replaces.
+    let (mut rows, mut details) = (Vec::new(), Vec::new());
     for relay in &stats.relays {
         rows.push(vec![
             relay.id.to_string(),
@@ -143,10 +144,32 @@ fn relays(stats: &Stats) -> String {
             ("host", relay.host.as_deref()),
             ("build", relay.build.as_deref()),
         ] {
-            rows.extend(value.map(|value| vec![format!("  {label}: {value}")]));
+            rows.extend(value.map(|_| vec![String::new()]));
+            details.extend(value.map(|value| detail(label, value)));
         }
     }
+    let mut details = details.into_iter();
+    let line = |line: &str| match line {
+        "" => details.next().unwrap_or_default(),
+        line => format!("{line}\n"),
+    };
     table(&["RELAY", "UPTIME", "LAST SEEN", "TOPICS"], rows)
+        .lines()
+        .map(line)
+        .collect()
+}
+
+/// An indented line, which continues below the beginning of its value.
+fn detail(label: &str, value: &str) -> String {
+    let indent = label.len() + 4;
+    let value = Vec::from_iter(safe(&cut(value, 2_000)).chars());
+    let lines = value
+        .chunks(usize::from(WIDTH) - indent)
+        .map(String::from_iter);
+    format!(
+        "  {label}: {}\n",
+        Vec::from_iter(lines).join(&format!("\n{:indent$}", ""))
+    )
 }
 
 fn topics(relay: &LiveRelay) -> String {
