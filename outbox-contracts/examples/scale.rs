@@ -42,6 +42,7 @@ fn file(service: usize, publishers: usize, format: &str) -> String {
             name: "handle".to_owned(),
             subscriber: None,
             converts: false,
+            sends: None,
         }],
         versions: vec![schema(topic, 10, "int32")],
         ..Reader::default()

@@ -71,6 +71,9 @@ pub struct Entry {
     /// Whether the entry has an `encode` or `decode` function.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub converts: bool,
+    /// The version to which a forward is pinned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sends: Option<u32>,
 }
 
 impl Service {

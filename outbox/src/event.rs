@@ -7,7 +7,7 @@ use crate::{
     decode::{Undecodable, decode},
     expiry::Expires,
     row::fnv::hash_64,
-    version::Lineage,
+    version::{Lineage, step::Step},
 };
 
 /// A message, or an enum whose variants are messages. A router can forward, receive and require such a type.
@@ -197,6 +197,7 @@ pub struct MessageType {
     /// The variant through which the message was listed, or an empty string.
     pub(crate) variant: &'static str,
     pub(crate) lineage: Lineage,
+    pub(crate) steps: &'static [Step],
     /// Set by `subscribers`.
     pub(crate) all_have_names: bool,
     pub(crate) is_read: bool,
@@ -215,6 +216,7 @@ pub(crate) type ReadKeyAndTenant = fn(u32, &str) -> Option<(Option<String>, Opti
 impl MessageType {
     const fn of<M: Message>() -> Self {
         Self {
+            steps: M::OUTBOX_STEPS,
             all_have_names: M::SUBSCRIBERS,
             is_read: M::IS_READ,
             expires: M::EXPIRES,
@@ -240,6 +242,7 @@ impl MessageType {
             hash: hash_64(topic),
             variant: "",
             lineage,
+            steps: &[],
             all_have_names: false,
             is_read: true,
             expires: None,

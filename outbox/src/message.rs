@@ -81,10 +81,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const OUTBOX_STEPS: &'static [Step] = &[];
 
-    /// Where the schema files of the steps' versions are.
+    /// Where the message's schema files and samples are.
     #[cfg(feature = "contracts")]
     #[doc(hidden)]
-    const OUTBOX_STEP_FILES: Option<crate::schema::steps::Files> = None;
+    const OUTBOX_SCHEMA_FILES: Option<crate::schema::steps::Files> = None;
 
     /// Returns the message's key, which identifies what the message is about, such as a customer id. It is limited to 1,024 bytes.
     ///
@@ -213,7 +213,7 @@ pub(crate) struct MessageInfo {
     pub(crate) subscribers: bool,
     pub(crate) has_rules: bool,
     pub(crate) steps: &'static [Step],
-    pub(crate) step_files: Option<crate::schema::steps::Files>,
+    pub(crate) files: Option<crate::schema::steps::Files>,
     /// Decodes and validates a payload of any version, and serializes the message.
     pub(crate) read: fn(u32, &str) -> Result<Option<String>, Undecodable>,
     /// Decodes a payload, and runs garde's rules on it.
@@ -243,7 +243,7 @@ impl MessageInfo {
             subscribers: M::SUBSCRIBERS,
             has_rules: M::OUTBOX_RULES.is_some(),
             steps: M::OUTBOX_STEPS,
-            step_files: M::OUTBOX_STEP_FILES,
+            files: M::OUTBOX_SCHEMA_FILES,
             read: |version, payload| {
                 Ok(serde_json::to_string(&crate::decode::decode::<M>(version, payload)?).ok())
             },

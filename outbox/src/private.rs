@@ -35,6 +35,7 @@ pub use crate::{
     meter::{GAUGES, Gauge},
     operator::doctor::examine_setup,
     publish::{Publishing, publication::owned_publication, validator::from_validator},
+    router::check::pins::assert_sends,
     router::{
         Entry, Handle, Handler, Router,
         check::{
@@ -71,7 +72,7 @@ pub use crate::schema::{
     json_kind::{Field, KindsOf, Optional, UnknownKinds, UnknownOption, assert_field_kind},
     lockfile::{check as check_schema, check_variant as check_schema_of_variant, package_folder},
     nested_rules::Nesting,
-    steps::Files as StepFiles,
+    steps::Files as SchemaFiles,
 };
 #[cfg(feature = "contracts")]
 pub use {

@@ -340,6 +340,7 @@ pub(crate) struct Exit {
     /// Returns the sink's type, and its destination for a topic.
     pub(crate) destination: fn(&AnyState, usize, &'static str) -> (&'static str, String),
     pub(crate) examine: Read,
+    pub(crate) pin: Option<crate::version::back::Pin>,
     pub(crate) deliver: fn(&AnyState, usize, Vec<Outgoing>) -> BoxFuture<'static, ()>,
 }
 
@@ -385,6 +386,7 @@ impl Exit {
                 )
             },
             examine: is_json,
+            pin: None,
             deliver: |state, _, messages| {
                 let sink = K::extract(state.get());
                 Box::pin(async move { sink.deliver(messages).await })

@@ -1,5 +1,8 @@
 //! The versions of a message that a build reads, and the conversion of older payloads.
 
+pub(crate) mod back;
+pub(crate) mod file;
+mod function;
 pub mod step;
 
 use std::fmt;

@@ -55,7 +55,7 @@ pub(crate) struct Describe {
 ///
 /// Compares the build's service file with the files of the deployed builds, including the service's own. `outbox describe` writes
 /// the file, or in Rust a test with `outbox::schema::Service`. Only --live needs a database. The file `service.allowed` beside
-/// `service.json` lists the accepted findings about custom code.
+/// `service.json` lists the ids of the findings that you accept.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -83,12 +83,6 @@ pub(crate) struct Check {
     /// The service has no deployed build yet
     #[arg(long)]
     pub(crate) first_deploy: bool,
-    /// Accept the unknown findings of these topics, apart from those about custom code
-    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
-    pub(crate) allow_unknown: Vec<String>,
-    /// Accept the breaking findings of these topics
-    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
-    pub(crate) allow_breaking: Vec<String>,
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,

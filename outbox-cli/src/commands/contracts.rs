@@ -59,8 +59,6 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
         is_first_deploy: args.first_deploy,
         allowances: allowances(&allowances_file)?,
         allowances_file: allowances_file.display().to_string(),
-        allow_unknown: args.allow_unknown.clone(),
-        allow_breaking: args.allow_breaking.clone(),
     };
     let mut report = check::check_builds(&new, &deployed, live.as_ref(), &options);
     empty.iter().for_each(|place| report.lacks_files(place));

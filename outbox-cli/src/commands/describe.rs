@@ -97,6 +97,7 @@ fn reader(service: &str, versions: &[Schema]) -> Reader {
         name: name.to_owned(),
         subscriber: None,
         converts: false,
+        sends: None,
     };
     // The service stores no rows, so a key or an order in its schema has no effect.
     let without_terms = |schema: &Schema| Schema {

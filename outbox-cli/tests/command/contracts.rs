@@ -63,6 +63,16 @@ impl Folder {
         command.current_dir(&self.0);
         run_with(command, &args, "").await
     }
+
+    /// Commits the lines that a check prints for its findings.
+    async fn allow(&self, db: Option<&Db>, line: &str) {
+        let shown = self.run(db, line).await.shown();
+        let printed = shown
+            .lines()
+            .filter_map(|line| line.split_once("commit this line in ")?.1.split_once(": "));
+        let (files, ids): (Vec<_>, Vec<_>) = printed.unzip();
+        self.write(files[0], ids.join(" checked by hand\n"));
+    }
 }
 
 #[tokio::test]
@@ -74,7 +84,6 @@ async fn each_verdict_of_a_check_has_its_own_exit_code() {
         "check added.json --against deployed",
         "check removed.json --against deployed",
         "check removed.json --against deployed --json",
-        "check removed.json --against deployed --allow-breaking lab.task",
         "check removed.json --against deployed/orders.json escapes.json",
         "check added.json --against deployed elsewhere/*.json --expect mailer,billing",
         "check deployed/orders.json --against deployed",
@@ -82,6 +91,9 @@ async fn each_verdict_of_a_check_has_its_own_exit_code() {
     ] {
         shown += &folder.run(None, line).await.shown();
     }
+    let line = "check removed.json --against deployed";
+    folder.allow(None, line).await;
+    shown += &folder.run(None, line).await.shown();
     assert_shown("check", shown);
 }
 
@@ -172,7 +184,8 @@ async fn a_live_check_includes_running_relays_and_stored_versions(db: Db) {
     .await;
 
     folder.write("mailer.json", reader("mailer", 2));
-    let dropped = "check mailer.json --live --allow-unknown lab.task";
+    let dropped = "check mailer.json --live";
+    folder.allow(Some(&db), dropped).await;
     check(dropped, 0, "safe to deploy").await;
     let dead = settled(&db, "dead", "lab.task", "a", "failed").await;
     waiting(&db, "lab.task", &db.ahead(secs(3600))).await;

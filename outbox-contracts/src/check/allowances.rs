@@ -1,4 +1,4 @@
-//! Merges the findings that one edit causes, and gives each unknown finding about custom code the id by which it can be allowed.
+//! Merges the findings that one edit causes, and gives each finding about a topic the id by which it can be allowed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,13 +47,21 @@ fn merge(group: &[Finding], topics: &BTreeMap<&str, Topic<'_>>, options: &Option
         .map(Finding::place)
         .filter(|place| *place != first.place());
     first.also_at = Vec::from_iter(BTreeSet::from_iter(places));
-    if (first.verdict, first.kind) != (Verdict::Unknown, Kind::CustomCode) {
+    if first.verdict == Verdict::Safe || first.topic.is_none() {
         return first;
     }
     // The id covers the build's schemas and samples, so it changes with the next edit of these messages.
-    let mut text = format!("{:?}{}", first.service, first.description());
-    for name in BTreeSet::from_iter(group.iter().filter_map(|one| one.topic.as_deref())) {
-        let topic = &topics[name];
+    let mut text = format!("{:?}", first.service);
+    // The number of stored messages changes from one check to the next.
+    text += match first.count.and(first.description().split_once(" stored")) {
+        Some((_, rest)) => rest,
+        None => first.description(),
+    };
+    if first.kind != Kind::CustomCode {
+        text.extend(group.iter().map(Finding::place));
+    }
+    let names = BTreeSet::from_iter(group.iter().filter_map(|one| one.topic.as_deref()));
+    for topic in names.into_iter().filter_map(|name| topics.get(name)) {
         let schemas =
             new(&topic.writers).chain(new(&topic.readers).flat_map(|reader| &reader.versions));
         text.extend(schemas.map(|schema| schema.to_json()));

@@ -74,12 +74,15 @@ impl<'s> Pair<'_, 's> {
                 continue;
             }
             // Code that has not changed can't depend on a field that is new to its type.
-            let ignores_new_fields =
-                !self.from.is_new && (is_uninspected || site.kind == Code::Validate);
+            let ignores_new_fields = |path: &str| {
+                let encloses =
+                    site.kind == Code::Rule && site.field != path && is_within(path, &site.field);
+                !self.from.is_new && (is_uninspected || site.kind == Code::Validate || encloses)
+            };
             let matters = |difference: &&Difference| {
                 reaches(&difference.path)
                     && difference.concerns(&site)
-                    && (!ignores_new_fields || written.includes(&difference.path))
+                    && (!ignores_new_fields(&difference.path) || written.includes(&difference.path))
                     && !(site.kind == Code::Serialize && site.typed)
             };
             if let Some(difference) = differences.iter().find(matters) {
@@ -288,11 +291,7 @@ impl Topic<'_> {
             };
             let what =
                 format!("the function that computes the key or the tenant has changed: {how}");
-            let mut advice =
-                "Undo the change, or wait until the stored messages are delivered.".to_owned();
-            if verdict == Verdict::Breaks {
-                advice += &format!(" Then pass --allow-breaking {}.", self.name);
-            }
+            let advice = "Undo the change, or wait until the stored messages are delivered.";
             Some(
                 self.finding(verdict, kind, what)
                     .at(&site.field)
@@ -308,16 +307,20 @@ impl Topic<'_> {
             .collect()
     }
 
-    /// Compares the samples of each step, conversion, `encode` and `decode` function with those of the deployed build.
+    /// Compares the samples of each conversion, `encode` and `decode` function with those of the deployed build. The schema test
+    /// compares the results of a step.
     pub(super) fn whole_functions(&self) -> Vec<Finding> {
         let findings = self
             .functions()
             .into_iter()
             .filter_map(|(version, site, before)| {
-                if before.iter().any(|old| old.has_results_of(&site)) {
+                if before.iter().any(|old| is_kept(&site, old)) {
                     return Some(self.trusted(&site));
                 }
-                let how = before.iter().find_map(|old| old.changed_sample(&site))?;
+                let Some(how) = before.iter().find_map(|old| old.changed_sample(&site)) else {
+                    // The pairs judge a function that is new.
+                    return (!before.is_empty()).then(|| self.unsampled(&site).of_version(version));
+                };
                 let what = format!("this build changes {}: {how}", name(&site));
                 Some(
                     self.finding(Verdict::Unknown, Kind::CustomCode, what)
@@ -338,7 +341,7 @@ impl Topic<'_> {
         !all.is_empty()
             && all
                 .iter()
-                .all(|(_, site, before)| before.iter().any(|old| old.has_results_of(site)))
+                .all(|(_, site, before)| before.iter().any(|old| is_kept(site, old)))
     }
 
     /// Each function of the checked build, with its version and its deployed forms.
@@ -368,10 +371,11 @@ impl Topic<'_> {
     }
 
     fn trusted(&self, site: &Site) -> Finding {
-        let what = format!(
-            "trusted, because both files have the same results for its samples: {}",
-            name(site)
-        );
+        let why = match &*site.code {
+            STEP => "the schema test compares its results",
+            _ => "both files have the same results for its samples",
+        };
+        let what = format!("trusted, because {why}: {}", name(site));
         self.finding(Verdict::Safe, Kind::CustomCode, what)
     }
 
@@ -381,7 +385,7 @@ impl Topic<'_> {
                 "Add `#[outbox::payload]` to the type, or test it with real payloads."
             }
             _ => {
-                "If it rejects all samples, give its field a valid `#[schemars(example = …)]`. Otherwise test it with real payloads."
+                "If it rejects all generated values, put a real payload into the message's sample, and accept the service file again. Otherwise test it with real payloads."
             }
         };
         let what = format!(
@@ -393,6 +397,10 @@ impl Topic<'_> {
             .affects(self.service)
             .advise(advice)
     }
+}
+
+fn is_kept(function: &Site, deployed: &Site) -> bool {
+    function.code == STEP || deployed.has_results_of(function)
 }
 
 /// Names code without its place, so that all uses of a type give the same finding.

@@ -1,7 +1,7 @@
 //! Checks that a topic has a publisher, a reader, and a forward between them if the reader has a source.
 //!
-//! A missing end may exist and only lack a file, so it makes a verdict unknown instead of breaking. A new topic has one order of
-//! deploys in which every step is safe: the publisher, the forward, the readers.
+//! A missing end may exist and only lack a file, so it makes a verdict unknown instead of breaking. A new topic is deployed first to
+//! the readers that share its table, which would miss messages otherwise, and then to the publisher, the forward and the receivers.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +15,23 @@ use crate::{
 };
 
 impl<'s> Topic<'s> {
-    pub(super) fn loose_ends(&self) -> Vec<Finding> {
+    /// Whether the checked build begins to publish the topic, and no service reads it.
+    pub(super) fn is_new_and_unread(&self) -> bool {
+        !self.writers.is_empty()
+            && self.writers.iter().all(|(party, _)| party.is_new)
+            && remaining(&self.readers, Reader::consumes).is_empty()
+    }
+
+    /// `starts_unread` is whether the checked build has such a topic. A topic that it stops may then only have been renamed.
+    pub(super) fn loose_ends(&self, starts_unread: bool) -> Vec<Finding> {
         let publishers = remaining(&self.writers, |_| true);
         match publishers.is_empty() {
-            true => self.unpublished(),
+            true => self.unpublished(starts_unread),
             false => [self.unforwarded(&publishers), self.unread(&publishers)].concat(),
         }
     }
 
-    fn unpublished(&self) -> Vec<Finding> {
+    fn unpublished(&self, starts_unread: bool) -> Vec<Finding> {
         let receivers = remaining(&self.readers, receives);
         // A ready-made relay does not need the topics that its patterns match.
         let readers = self
@@ -31,17 +39,27 @@ impl<'s> Topic<'s> {
         let finding = |service: &str| {
             let is_external = self.external.contains(service);
             let is_ours = service == self.service;
-            let needs_publisher =
-                receivers.contains(service) || replaced(&self.readers).next().is_none();
-            let is_unknown = self.changes_writers()
-                || is_ours && (self.changes_readers() || needs_publisher && !is_external);
+            if self.changes_writers() {
+                let what = "reads it, but this build no longer publishes it";
+                let renamed = "This build also starts a topic that no service reads. If that replaces this one, deploy its readers first.";
+                let finding = self.loose_end(
+                    Kind::Unpublished,
+                    service,
+                    what,
+                    starts_unread.then(|| renamed.to_owned()),
+                );
+                return if starts_unread {
+                    finding
+                } else {
+                    finding.advise("Remove the reader once its messages are delivered.")
+                };
+            }
+            let is_unknown =
+                is_ours && (self.changes_readers() || receivers.contains(service) && !is_external);
             let (what, advice) = match is_external {
                 true => (
                     "reads it from an external publisher, whose payloads are not checked",
-                    format!(
-                        "Test the change with real payloads, then pass --allow-unknown {}.",
-                        self.name
-                    ),
+                    "Test the change with real payloads.".to_owned(),
                 ),
                 false => (
                     "reads it, but no service publishes it",
@@ -51,12 +69,17 @@ impl<'s> Topic<'s> {
                     ),
                 ),
             };
-            self.loose_end(
+            let finding = self.loose_end(
                 Kind::Unpublished,
                 service,
                 what,
                 is_unknown.then_some(advice),
-            )
+            );
+            if is_ours && !is_unknown && !is_external && replaced(&self.readers).next().is_none() {
+                finding.advise("Deploy its publisher next. If that is deployed already, pass its file to --against.")
+            } else {
+                finding
+            }
         };
         readers.into_iter().map(finding).collect()
     }
@@ -124,14 +147,18 @@ impl<'s> Topic<'s> {
         };
         let is_new_topic = self.writers.iter().all(|(party, _)| party.is_new);
         let finding = |service: &str| {
-            let is_unknown = !is_new_topic && self.changes_writers() || self.changes_readers();
-            let advice = format!(
-                "Pass the file of its {other_side} to --against. If there is none, pass --allow-unknown {}.",
-                self.name
-            );
+            let is_changed = !is_new_topic && self.changes_writers() || self.changes_readers();
+            let drops_consumer =
+                replaced(&self.readers).any(Reader::consumes) && lacks(Reader::consumes);
+            let is_unknown = is_changed && (drops_consumer || !self.keeps_forwards());
+            let mut advice = format!("Pass the file of its {other_side} to --against.");
+            if !remaining(&self.readers, forwards).is_empty() {
+                advice += " For a partner that has none, write one with `outbox describe`. To keep the partner on its version, put the change \
+                    into a new version with a reversible step, and pin the forward with `sends`.";
+            }
             let finding = self.loose_end(Kind::Unread, service, what, is_unknown.then_some(advice));
             match is_new_topic && !is_unknown {
-                true => finding.advise("The topic is new, so deploy its readers next. A broker may not keep messages until then."),
+                true => finding.advise("The topic is new. Deploy the readers that share its table first, and those behind a broker next. A broker may not keep messages until then."),
                 false => finding,
             }
         };

@@ -70,10 +70,7 @@ impl Pair<'_, '_> {
         };
         if !is_certain {
             let what = format!("{to} may misread what {from} publishes: {why}");
-            let advice = format!(
-                "Test it with real payloads, then pass --allow-unknown {}.",
-                self.topic.name
-            );
+            let advice = "Test it with real payloads.";
             return self
                 .finding(Verdict::Unknown, kind, what)
                 .at(&path)

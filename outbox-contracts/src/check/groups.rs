@@ -73,10 +73,7 @@ fn unprepared_readers(topic: &Topic<'_>, group: &str, topics: &Topics<'_>) -> Ve
                 .affects(party.name)
                 .after(
                     party.name,
-                    &format!(
-                        "reads it; if {} does not need it, pass --allow-breaking {}",
-                        party.name, topic.name
-                    ),
+                    &format!("reads it, unless {} does not need it", party.name),
                 ),
             false => topic
                 .finding(Verdict::Safe, Kind::Delivery, what)

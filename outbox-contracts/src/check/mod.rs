@@ -11,6 +11,7 @@ mod fallbacks;
 mod groups;
 mod order;
 mod pair;
+mod pins;
 mod report;
 mod routing;
 mod stored;
@@ -34,14 +35,10 @@ pub struct Options {
     pub expected: Vec<String>,
     /// Whether the checked service has never been deployed.
     pub is_first_deploy: bool,
-    /// The ids of the unknown findings that are accepted.
+    /// The ids of the findings that are accepted.
     pub allowances: Vec<String>,
     /// The name of the file that has them.
     pub allowances_file: String,
-    /// The topics whose unknown findings are accepted, apart from those about custom code.
-    pub allow_unknown: Vec<String>,
-    /// The topics whose breaking findings are accepted.
-    pub allow_breaking: Vec<String>,
 }
 
 /// Like [`check_builds`], for files without routing.
@@ -144,7 +141,9 @@ pub fn check_builds(
             topic(&mut topics, name, new).external.insert(party.name);
         }
     }
+    let starts_unread = topics.values().any(Topic::is_new_and_unread);
     for topic in topics.values() {
+        findings.extend(topic.loose_ends(starts_unread));
         findings.extend(topic.findings());
         findings.extend(stored::findings(topic, live));
     }

@@ -80,7 +80,18 @@ impl Pair<'_, '_> {
         let finding = self.finding(Verdict::Breaks, Kind::Version, what);
         self.in_order(
             finding,
-            &format!("reads v{version}"),
+            &if self.is_remote()
+                && from.is_new
+                && self
+                    .reader
+                    .versions
+                    .iter()
+                    .any(|read| read.version < version)
+            {
+                format!("reads v{version}. To keep it on {read}, pin its forward with `sends`")
+            } else {
+                format!("reads v{version}")
+            },
             &format!("publishes only {read}"),
         )
     }
@@ -92,9 +103,15 @@ impl Pair<'_, '_> {
             .filter(|problem| !self.is_opaque(read, &problem.path));
         let findings = problems.map(|problem| {
             if !problem.is_certain {
-                let what = format!("{to} may be unable to read what {from} publishes: {}", problem.why);
-                let advice = format!("Give both schemas the same rule, or test it with real payloads and pass --allow-unknown {}.", self.topic.name);
-                return self.finding(Verdict::Unknown, Kind::Payload, what).at(&problem.path).advise(advice);
+                let what = format!(
+                    "{to} may be unable to read what {from} publishes: {}",
+                    problem.why
+                );
+                let advice = "Give both schemas the same rule, or test it with real payloads.";
+                return self
+                    .finding(Verdict::Unknown, Kind::Payload, what)
+                    .at(&problem.path)
+                    .advise(advice);
             }
             let what = format!("{to} can't read what {from} publishes: {}", problem.why);
             let finding = self
@@ -193,10 +210,7 @@ impl Pair<'_, '_> {
         else {
             return self.finding(Verdict::Safe, Kind::LostField, what).at(field);
         };
-        let advice = format!(
-            "If it is `{dropped}` under a new name, restore that name. Otherwise pass --allow-unknown {}.",
-            self.topic.name
-        );
+        let advice = format!("If it is `{dropped}` under a new name, restore that name.");
         self.finding(Verdict::Unknown, Kind::LostField, what)
             .at(field)
             .advise(advice)

@@ -97,7 +97,7 @@ pub struct Finding {
     /// The other places that have the same finding.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub also_at: Vec<String>,
-    /// The line that allows an unknown finding about custom code.
+    /// The line that allows the finding.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 }
@@ -222,18 +222,10 @@ impl Report {
         options: &Options,
     ) -> Self {
         for finding in &mut findings {
-            let allowed = match finding.verdict {
-                Verdict::Breaks => &options.allow_breaking,
-                Verdict::Unknown => &options.allow_unknown,
-                Verdict::Safe => continue,
-            };
-            finding.allowed = match &finding.id {
-                Some(id) => options.allowances.contains(id),
-                None => finding
-                    .topic
-                    .as_ref()
-                    .is_some_and(|topic| allowed.contains(topic)),
-            };
+            finding.allowed = finding
+                .id
+                .as_ref()
+                .is_some_and(|id| options.allowances.contains(id));
         }
         // Several builds of one service often give the same finding.
         findings.sort();
@@ -272,7 +264,12 @@ impl Report {
     pub fn lines(&self) -> Vec<String> {
         let list =
             |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
-        let mut lines: Vec<_> = self.findings.iter().flat_map(Finding::lines).collect();
+        // A note without advice is the same in each run, and would bury the other findings.
+        let (routine, shown): (Vec<_>, Vec<_>) = self
+            .findings
+            .iter()
+            .partition(|finding| finding.verdict == Verdict::Safe && finding.advice.is_none());
+        let mut lines: Vec<_> = shown.into_iter().flat_map(Finding::lines).collect();
         lines.extend((!lines.is_empty()).then(String::new));
         lines.extend((!self.against.is_empty()).then(|| {
             format!(
@@ -283,6 +280,16 @@ impl Report {
         lines.extend(self.relays.map(|relays| {
             format!("Compared with the stored messages, and with the running relays ({relays}).")
         }));
+        lines.extend((!routine.is_empty()).then(|| {
+            format!(
+                "Notes that need no action are left out ({}); --json lists them.",
+                routine.len()
+            )
+        }));
+        if self.verdict == Verdict::Safe && routine.iter().any(|note| note.kind == Kind::CustomCode)
+        {
+            lines.push("Your functions were only tried on samples, so an edit that changes no sample is not noticed.".to_owned());
+        }
         let service = &self.service;
         lines.push(match self.verdict {
             Verdict::Safe if self.findings.iter().any(|finding| finding.allowed) => {

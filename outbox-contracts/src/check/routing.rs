@@ -73,10 +73,7 @@ impl Topic<'_> {
                 new(&self.readers).count() > 0 && !sources.contains(&&source.name)
             }));
             findings.extend(gone.map(|entry| {
-                let advice = format!(
-                    "If the messages still reach their readers, pass --allow-unknown {}.",
-                    self.name
-                );
+                let advice = "Check that the messages still reach their readers.";
                 self.finding(
                     Verdict::Unknown,
                     Kind::Unpublished,
@@ -103,10 +100,7 @@ impl Topic<'_> {
                     Kind::Delivery,
                     format!("{} in the received type: {why}", change.what),
                 );
-                findings.push(finding.affects(self.service).advise(format!(
-                    "Undo the change, or pass --allow-breaking {}.",
-                    self.name
-                )));
+                findings.push(finding.affects(self.service).advise("Undo the change."));
             }
         }
         findings

@@ -168,7 +168,7 @@ fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
         });
         findings.extend(problems.min_by_key(Vec::len).into_iter().flatten().map(|field| {
             let what = "this build may accept or claim less than the deployed build, and such messages may still be stored".to_owned();
-            let advice = format!("Rehearse the stored messages with this build, then pass --allow-unknown {}.", topic.name);
+            let advice = "Rehearse the stored messages with this build.";
             topic.finding(Verdict::Unknown, Kind::Stored, what).of_version(read.version).at(&field).affects(topic.service).advise(advice)
         }));
     }
@@ -185,18 +185,15 @@ fn renamed_fields(topic: &Topic<'_>) -> Vec<Finding> {
             .filter(|written| !is_deployed && written.version == read.version)
         {
             for (old, new, is_certain) in advice::renamed_fields(&written.payload_changes(read)) {
-                let (verdict, flag) = if is_certain {
-                    (Verdict::Breaks, "breaking")
+                let verdict = if is_certain {
+                    Verdict::Breaks
                 } else {
-                    (Verdict::Unknown, "unknown")
+                    Verdict::Unknown
                 };
                 let what = format!(
                     "the deployed build writes `{old}` instead, so the value is lost between the builds"
                 );
-                let advice = format!(
-                    "Restore the old name. If the fields are unrelated, pass --allow-{flag} {}.",
-                    topic.name
-                );
+                let advice = "Restore the old name, unless the fields are unrelated.";
                 findings.push(
                     topic
                         .finding(verdict, Kind::LostField, what)
@@ -335,10 +332,7 @@ fn unknown_relay(topic: &Topic<'_>, relay: &Relay) -> Option<Finding> {
         })?;
         (
             format!("forwards it, but not yet v{}", missing.version),
-            format!(
-                "If its configuration covers that version, pass --allow-unknown {}.",
-                topic.name
-            ),
+            "Check that its configuration covers that version.".to_owned(),
         )
     };
     Some(

@@ -127,29 +127,25 @@ impl<'s> Topic<'s> {
 
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut findings = [
-            self.loose_ends(),
             self.routing(),
             self.withdrawn_guarantees(),
             self.key_functions(),
             self.whole_functions(),
         ]
         .concat();
-        for &(from, written) in &self.writers {
-            for &(to, reader) in self
-                .readers
-                .iter()
-                .filter(|(to, _)| from.is_new || to.is_new)
-            {
-                findings.extend(
-                    Pair {
+        for &writer in &self.writers {
+            for &(to, reader) in &self.readers {
+                let arriving = self.arriving(writer, (to, reader)).into_iter();
+                for (from, written) in arriving.filter(|(from, _)| from.is_new || to.is_new) {
+                    let pair = Pair {
                         topic: self,
                         from,
                         written,
                         to,
                         reader,
-                    }
-                    .findings_for_runtime(),
-                );
+                    };
+                    findings.extend(pair.findings_for_runtime());
+                }
             }
         }
         findings
@@ -169,26 +165,37 @@ impl<'s> Topic<'s> {
                 let mut services = remaining(&self.readers, Reader::consumes);
                 services.extend(services.is_empty().then_some(self.service));
                 findings.extend(services.into_iter().map(|service| {
-                    self.finding(Verdict::Breaks, Kind::Delivery, format!("{}, which affects {service}: {why}", change.what))
-                        .of_version(written.version)
-                        .affects(service)
-                        .advise(format!("Undo the change. If {service} does not rely on it, pass --allow-breaking {}.", self.name))
+                    self.finding(
+                        Verdict::Breaks,
+                        Kind::Delivery,
+                        format!("{}, which affects {service}: {why}", change.what),
+                    )
+                    .of_version(written.version)
+                    .affects(service)
+                    .advise(format!(
+                        "Undo the change. Allow it only if {service} does not rely on it."
+                    ))
                 }));
             }
         }
         findings
     }
 
-    /// The deployed messages that a message of the new build replaces: those of its version, or else all of them.
+    /// The deployed messages that a message of the new build replaces: those of its version, published or pinned, or else all of them.
     pub(super) fn predecessors(&self, written: &Schema) -> impl Iterator<Item = &'s Schema> {
         let has_version = replaced(&self.writers).any(|before| before.version == written.version);
         // A message that the new build still publishes with another type is not replaced.
         let is_kept = move |before: &Schema| {
             has_version && before != written && new(&self.writers).any(|other| other == before)
         };
-        replaced(&self.writers).filter(move |before| {
-            (!has_version || before.version == written.version) && !is_kept(before)
-        })
+        let pinned = self
+            .pinned_before(written.version)
+            .filter(move |_| !has_version);
+        let takes_all = !has_version && pinned.clone().next().is_none();
+        let published = replaced(&self.writers).filter(move |before| {
+            (takes_all || before.version == written.version) && !is_kept(before)
+        });
+        published.chain(pinned)
     }
 }
 

@@ -1,6 +1,10 @@
 //! Suggests fixes for breaking changes to a message, the cheapest fix first.
 
-use super::{Change, Schema, paths::split, step::skeleton::skeleton};
+use super::{
+    Change, Schema,
+    paths::split,
+    step::{Layout, skeleton::skeleton},
+};
 
 /// The kind of a change, which determines the suggested fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +55,7 @@ pub fn advice(
     older: &Schema,
     schema: &Schema,
     changes: &[Change],
+    layout: &Layout,
     has_successor: bool,
     accept: &str,
 ) -> String {
@@ -69,10 +74,8 @@ pub fn advice(
         Some(new) => (title.to_owned(), new),
         None => (format!("{title}{suffix}"), title),
     };
-    let attribute = format!(
-        "    #[outbox::message(topic = \"{}\", version = {next}, from = {old})]\n    impl From<{old}> for {new} {{ … }}",
-        schema.topic
-    );
+    let attribute =
+        format!("    version = {next}, from = {old}\n    impl From<{old}> for {new} {{ … }}");
     let unpublished = format!(
         "If no message of version {version} was ever published, delete its two files and run `{accept}`; nothing then checks that \
          payloads of the earlier form can be read"
@@ -87,23 +90,29 @@ pub fn advice(
         };
         let successor = match has_successor {
             true => String::new(),
-            false => format!("Put the changes in version {next}:\n{attribute}\n"),
+            false => format!(
+                "Put the changes in version {next}, with these arguments and a conversion:\n{attribute}\n"
+            ),
         };
         return format!(
             "Messages of version {version} may still be stored, so `{title}` must not change: {repair}.\n\
              {successor}{unpublished}"
         );
     }
-    let new_version = match changes
-        .iter()
-        .any(|change| matches!(change.edit, Edit::Withdrawn(_)))
-    {
-        true => format!(
-            "keep the old type under a name such as `{old}`, and declare the new one with\n{attribute}"
+    let is_withdrawn = |change: &Change| matches!(change.edit, Edit::Withdrawn(_));
+    let step = skeleton(older, schema, changes, layout);
+    let new_version = match step.filter(|_| !changes.iter().any(is_withdrawn)) {
+        Some(step) => format!(
+            "put these arguments into `#[outbox::message(..)]`, or into `#[outbox(..)]` on a variant{}:\n{}",
+            if version > 1 {
+                ". Replace only `version`, and keep `from` and the earlier steps"
+            } else {
+                ""
+            },
+            step.trim_end()
         ),
-        false => format!(
-            "add a version and its step to the message's arguments:\n{}",
-            skeleton(older, schema, changes).trim_end()
+        None => format!(
+            "keep the old type under a name such as `{old}`, and give the new one these arguments and a conversion:\n{attribute}"
         ),
     };
     match remedies(changes) {

@@ -54,6 +54,8 @@ impl Schema {
                 problems.push((Incompatibility::new(&path, why), Variants::new()));
             }
         }
+        let omissions = self.conflicting_omissions(writer).into_iter();
+        problems.extend(omissions.map(|problem| (problem, Variants::new())));
         for closed in self.inventory().closed {
             let objects = places::at(&writer.writes, &closed.field);
             for object in objects

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{
     Declaration, Schema, Terms, Trace, Tracer,
     inventory::{Inventory, Origin, Site},
+    omissions,
     paths::is_same_place,
     probe::{buffered, results},
     types,
@@ -30,6 +31,10 @@ pub trait Subject {
     fn is_valid(&self, payload: &Value) -> bool;
     /// Decodes a payload, and returns its key and its tenant.
     fn key_and_tenant(&self, payload: &Value) -> Option<(Option<String>, Option<String>)>;
+    /// The committed sample.
+    fn sample(&self) -> Option<Value> {
+        None
+    }
 }
 
 impl Schema {
@@ -83,8 +88,10 @@ impl Schema {
             unreadable = self.unreadable_despite(&opaque, subject);
         }
         let omitted = buffered::omitted_variants(&places, subject);
+        let defaults = omissions::defaults(&self.writes, &places, subject);
         self.edit_root_note(|note| {
-            (note.unreadable, note.omitted) = (unreadable.clone(), omitted.clone())
+            (note.unreadable, note.omitted) = (unreadable.clone(), omitted.clone());
+            note.defaults.clone_from(&defaults);
         });
         inventory.closed = buffered::closed_objects(&places, subject);
         let is_inspected = |site: &Site| site.origin != Origin::Uninspected;
@@ -100,6 +107,12 @@ impl Schema {
                 .map(Site::custom),
         );
         if is_for_service {
+            let mut places = places;
+            places.extend(results::in_sample(
+                &places,
+                subject.sample().as_ref(),
+                &|payload| subject.is_valid(payload),
+            ));
             for site in inventory.sites.iter_mut().filter(|site| !site.is_known()) {
                 results::of_code(site, &places, subject);
             }

@@ -160,6 +160,11 @@ impl Schema {
         inventory.keys.clear();
         self.terms.get_or_insert_default().custom =
             inventory.sites.iter().map(Site::custom).collect();
+        // The schema test compares a step's results, so its site has none.
+        inventory.sites.push(Site {
+            code: STEP.to_owned(),
+            ..Site::new("", Code::Conversion, Origin::User, self.title())
+        });
         self.set_inventory(&inventory);
         self
     }

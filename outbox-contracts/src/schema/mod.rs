@@ -28,6 +28,7 @@ mod inspect;
 pub(crate) mod inventory;
 mod limits;
 mod normalize;
+mod omissions;
 mod patch;
 pub(crate) mod paths;
 mod probe;
@@ -117,6 +118,9 @@ impl Schema {
         changes.extend(older.code_changes(&newer));
         let mut of_payloads = changes::changes(&older, &newer);
         code_changes::add_misreadings(&mut of_payloads, &older, &newer);
+        for problem in older.lost_defaults(&newer) {
+            changes::put(&mut of_payloads, problem, |change| &mut change.backward);
+        }
         older.caution_about_variants(&newer, &mut of_payloads);
         changes.extend(of_payloads);
         changes

@@ -59,7 +59,8 @@ pub(crate) fn split(path: &str) -> (&str, &str) {
 }
 
 /// Whether `path` is the field `whole` or a part of it.
-pub(crate) fn is_within(path: &str, whole: &str) -> bool {
+#[must_use]
+pub fn is_within(path: &str, whole: &str) -> bool {
     path.strip_prefix(whole)
         .is_some_and(|rest| whole.is_empty() || rest.is_empty() || rest.starts_with(['.', '[']))
 }

@@ -110,6 +110,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     if has_valid_version {
         let is_tested = !matches!(schema, Schema::None) && role != Some(Role::Reader);
         step::check(&steps, version, is_tested, errors);
+        step::check_files(&steps, &schema, topic.as_ref(), version, errors);
     }
     // A message that is only read may lack fields that other readers need, so it must not be
     // published.
@@ -218,7 +219,19 @@ fn lineage(version: Version, errors: &mut Errors) -> (u32, Option<ExprPath>, Vec
     };
     let (number, from) = match (number, from) {
         (1, None) => (1, None),
-        (_, None) if !steps.is_empty() => (number, None),
+        (_, None) if let Some(first) = steps.first() => {
+            if (2..number).contains(&first.from) && !saw_wrong {
+                let before = first.from - 1;
+                errors.at(
+                    &first.at,
+                    format!(
+                        "stored messages of version {before} could not be read; keep `step(from = {before}, …)` beside this step, or write \
+                         `from = none` if no such messages remain"
+                    ),
+                );
+            }
+            (number, None)
+        }
         (1, Some(_)) if saw_wrong => (1, None),
         (1, Some(From::None(at))) => {
             errors.at(&at, "version 1 has no previous version; remove `from`");

@@ -13,6 +13,7 @@ mod check;
 mod contract;
 #[cfg(feature = "contracts")]
 mod declare;
+mod edit;
 mod expand;
 mod expires;
 mod field;

@@ -188,8 +188,17 @@ pub(super) fn items(message: &Message) -> Option<TokenStream> {
         }
         _ => None,
     };
+    let of_owner = match &message.schema {
+        Schema::Contract(contract) => contract.file.value(),
+        _ => String::new(),
+    };
     Some(quote_spanned! {span=>
         const KEY: &'static #private::str = #key;
+        const OUTBOX_SCHEMA_FILES: #private::Option<#private::SchemaFiles> = #private::Some(#private::SchemaFiles {
+            folder: ::core::env!("CARGO_MANIFEST_DIR"),
+            package: ::core::option_env!("CARGO_PKG_NAME"),
+            of_owner: #of_owner,
+        });
         #role
 
         fn json_schema(#generator: #private::schemars::SchemaGenerator)

@@ -1,29 +1,29 @@
 //! The argument `step(from = 1, convert("total", to_cents), …)`.
 
 use proc_macro2::{Ident, TokenStream};
-use quote::{quote, quote_spanned};
-use syn::{Expr, ExprLit, Lit, LitStr};
+use quote::quote_spanned;
+use syn::Expr;
 
-use super::{check::Message, schema::Schema};
+use super::{check::Message, edit::Edit, schema::Schema};
 use crate::{
-    args::{Arg, Args, STEP, ungroup},
+    args::{Arg, Args, STEP},
     errors::Errors,
     span::{ours, over, text},
+    topic_arg::Topic,
 };
-
-const FORMS: &str = "`convert(\"path\", function)`, `rename(\"path\", \"name\")`, `drop(\"path\")` or `fill(\"path\", function)`";
 
 pub(super) struct Step {
     pub(super) at: Ident,
     pub(super) from: u32,
-    edits: Vec<(LitStr, Edit)>,
+    is_reversible: bool,
+    edits: Vec<Edit>,
 }
 
-enum Edit {
-    Convert(Expr),
-    Rename(LitStr),
-    Drop,
-    Fill(Expr),
+impl Step {
+    /// Whether the step follows the schema file of its version while it runs.
+    fn needs_file(&self) -> bool {
+        self.is_reversible || self.edits.iter().any(|edit| !edit.of_type.is_empty())
+    }
 }
 
 /// Returns the steps, oldest first, or `None` if one has no valid `from`.
@@ -56,72 +56,31 @@ fn parse(Arg { name, value }: Arg, errors: &mut Errors) -> Option<Step> {
         value: Some((*first.right).clone()),
     };
     let from = errors.ok(from.count("step(from = 1)"));
-    let mut edits: Vec<(LitStr, Edit)> = Vec::new();
-    for item in &items[1..] {
-        let Some((path, edit)) = errors.ok(edit(item)) else {
+    let (marks, clauses): (Vec<_>, Vec<_>) = items[1..]
+        .iter()
+        .partition(|item| text(item) == "reversible");
+    let is_reversible = !marks.is_empty();
+    let mut edits: Vec<Edit> = Vec::new();
+    for clause in clauses {
+        let Some(edit) = errors.ok(Edit::parse(clause, is_reversible)) else {
             continue;
         };
-        // A field can be renamed and also get another value.
-        let clashes = |(known, other): &(LitStr, Edit)| {
-            known.value() == path.value()
-                && !matches!(
-                    (other, &edit),
-                    (Edit::Rename(_), Edit::Convert(_) | Edit::Fill(_))
-                        | (Edit::Convert(_) | Edit::Fill(_), Edit::Rename(_))
-                )
-        };
-        if edits.iter().any(clashes) {
+        if edits.iter().any(|known| known.clashes_with(&edit)) {
+            let place = format!("{}.{}", edit.of_type, edit.path.value());
+            let place = place.trim_matches('.');
             errors.at(
-                &path,
-                format!(
-                    "the step already says what happens to `{}`; remove one",
-                    path.value()
-                ),
+                &edit.path,
+                format!("the step already says what happens to `{place}`; remove one"),
             );
         }
-        edits.push((path, edit));
+        edits.push(edit);
     }
     Some(Step {
         at: name,
         from: from?,
+        is_reversible,
         edits,
     })
-}
-
-fn edit(item: &Expr) -> syn::Result<(LitStr, Edit)> {
-    let wrong = || syn::Error::new_spanned(item, format!("expected {FORMS}"));
-    let literal = |value: &Expr| match ungroup(value) {
-        Expr::Lit(ExprLit {
-            lit: Lit::Str(text),
-            ..
-        }) => Ok(text.clone()),
-        _ => Err(wrong()),
-    };
-    let Expr::Call(call) = ungroup(item) else {
-        return Err(wrong());
-    };
-    let arguments = Vec::from_iter(&call.args);
-    let (path, edit) = match (&*text(&call.func), &*arguments) {
-        ("convert", [path, function]) => (*path, Edit::Convert((*function).clone())),
-        ("rename", [path, name]) => (*path, Edit::Rename(literal(name)?)),
-        ("drop", [path]) => (*path, Edit::Drop),
-        ("fill", [path, function]) => (*path, Edit::Fill((*function).clone())),
-        _ => return Err(wrong()),
-    };
-    let path = literal(path)?;
-    let is_field = !path.value().is_empty() && !path.value().ends_with([']', '*', '.']);
-    match &edit {
-        Edit::Convert(_) => Ok((path, edit)),
-        _ if !is_field => Err(syn::Error::new_spanned(
-            path,
-            "this path names no field; end it with a field's name, or use `convert`",
-        )),
-        Edit::Rename(name) if name.value().contains(['.', '[']) => Err(syn::Error::new_spanned(
-            name,
-            "a renamed field stays in its object; write only the new name, or `convert` the object to move the field",
-        )),
-        _ => Ok((path, edit)),
-    }
 }
 
 /// Checks that the steps lead to `version` without a gap, and that a test can prove them.
@@ -166,39 +125,66 @@ pub(super) fn lineage(message: &Message, earlier: TokenStream) -> TokenStream {
     })
 }
 
-/// Generates the constants of the `Message` impl.
+/// Checks that the macro can name the schema file of each step that needs one.
+pub(super) fn check_files(
+    steps: &[Step],
+    schema: &Schema,
+    topic: Option<&Topic>,
+    version: u32,
+    errors: &mut Errors,
+) {
+    let fix = match (schema, topic) {
+        (Schema::Contract(_), _) => {
+            format!("put `v{version}` into the name of the file in `schema`")
+        }
+        (_, Some(Topic::Constant(_))) => "write the topic as a literal".to_owned(),
+        _ => return,
+    };
+    for step in steps.iter().filter(|step| step.needs_file()) {
+        if file_name(schema, topic, version, step.from).is_none() {
+            errors.at(
+                &step.at,
+                format!("a step that is reversible or names a type embeds its schema file, whose name is not known here; {fix}"),
+            );
+        }
+    }
+}
+
+/// The schema file of the version `from`, relative to the package.
+fn file_name(schema: &Schema, topic: Option<&Topic>, version: u32, from: u32) -> Option<String> {
+    match (schema, topic) {
+        (Schema::Contract(contract), _) => {
+            let file = contract.file.value();
+            let (start, end) = file.rsplit_once(&format!("v{version}"))?;
+            Some(format!("{start}v{from}{end}"))
+        }
+        (_, Some(Topic::Literal(topic))) => Some(format!("schemas/{}/v{from}.json", topic.value())),
+        _ => None,
+    }
+}
+
+/// Generates the constant of the `Message` impl.
 pub(super) fn items(message: &Message) -> Option<TokenStream> {
     let span = over(&message.steps.first()?.at);
     let private = message.krate.private(span);
-    let steps = message.steps.iter().map(|Step { from, edits, .. }| {
-        let edits = edits.iter().map(|(path, edit)| {
-            let span = match edit {
-                Edit::Convert(function) | Edit::Fill(function) => over(function),
-                _ => over(path),
-            };
-            let private = message.krate.private(span);
-            let json = ours("outbox_json");
-            let edit = match edit {
-                Edit::Convert(function) => quote_spanned!(span=> Convert(|#json| #private::step::convert(#json, #function)?.json())),
-                Edit::Rename(name) => quote_spanned!(span=> Rename(#name)),
-                Edit::Drop => quote_spanned!(span=> Drop),
-                Edit::Fill(function) => quote_spanned!(span=> Fill(|| #private::step::fill(#function).json())),
-            };
-            quote_spanned!(span=> (#path, #private::step::Edit::#edit))
+    let steps = message.steps.iter().map(|step| {
+        let Step { from, is_reversible, .. } = step;
+        let edits = step.edits.iter().map(|edit| edit.expand(&message.krate));
+        let name = file_name(&message.schema, message.topic.as_ref(), message.version, *from);
+        let file = name.filter(|_| step.needs_file()).map_or(quote_spanned!(span=> #private::None), |name| {
+            let file = ours("OUTBOX_FILE");
+            quote_spanned! {over(&step.at)=>
+                #private::Some(|| {
+                    static #file: ::std::sync::OnceLock<#private::step::File> = ::std::sync::OnceLock::new();
+                    #file.get_or_init(|| {
+                        #private::step::File::new(::core::include_str!(::core::concat!(::core::env!("CARGO_MANIFEST_DIR"), "/", #name)))
+                    })
+                })
+            }
         });
-        quote_spanned!(span=> #private::step::Step { from: #from, edits: &[#(#edits),*] })
+        quote_spanned!(span=> #private::step::Step { from: #from, is_reversible: #is_reversible, file: #file, edits: &[#(#edits),*] })
     });
-    let file = match &message.schema {
-        Schema::Contract(contract) => contract.file.value(),
-        _ => String::new(),
-    };
-    let files = cfg!(feature = "contracts").then(|| quote_spanned! {span=>
-        const OUTBOX_STEP_FILES: #private::Option<#private::StepFiles> = #private::Some(#private::StepFiles {
-            folder: ::core::env!("CARGO_MANIFEST_DIR"),
-            package: ::core::option_env!("CARGO_PKG_NAME"),
-            of_owner: #file,
-        });
-    });
-    let steps = quote_spanned!(span=> const OUTBOX_STEPS: &'static [#private::step::Step] = &[#(#steps),*];);
-    Some(quote!(#steps #files))
+    Some(
+        quote_spanned!(span=> const OUTBOX_STEPS: &'static [#private::step::Step] = &[#(#steps),*];),
+    )
 }

@@ -6,7 +6,7 @@ use syn::ExprPath;
 
 use super::parse::{Entry, Parsed, Received};
 use crate::{
-    args::Args,
+    args::{Arg, Args},
     errors::Errors,
     krate::Krate,
     policy::{self, Policy},
@@ -19,7 +19,7 @@ pub(crate) const SOURCE_ARGUMENTS: &[&str] = &["decode", "forward_back"];
 pub(crate) fn forward_arguments() -> Vec<&'static str> {
     [
         &policy::ARGUMENTS[..],
-        &["encode", "content_type", "order_per_topic"],
+        &["encode", "content_type", "order_per_topic", "sends"],
     ]
     .concat()
 }
@@ -40,6 +40,8 @@ pub(super) struct Settings {
     /// The `encode` function and the content type.
     pub(super) encode: Option<(ExprPath, String)>,
     pub(super) order_per_topic: bool,
+    /// The pinned version, and its argument.
+    pub(super) sends: Option<(u32, Arg)>,
 }
 
 /// A received message with its arguments.
@@ -120,7 +122,18 @@ fn settings(entry: &Entry, errors: &mut Errors) -> Settings {
             content_type,
         ))
     });
+    let sends = args.take("sends").and_then(|arg| {
+        if entry.topic.is_some() {
+            errors.at(
+                &arg.name,
+                "`sends` needs the steps of a message type; forward the type instead of its topic",
+            );
+            return None;
+        }
+        Some((errors.ok(arg.count("sends = 1"))?, arg))
+    });
     Settings {
+        sends,
         order_per_topic: switch(&mut args, "order_per_topic", errors),
         policy: Policy::take(&mut args, errors),
         encode,

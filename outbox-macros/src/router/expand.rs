@@ -200,10 +200,11 @@ impl Line {
             quote_spanned!(path.span()=> ::core::concat!(::core::file!(), ":", ::core::line!()));
         let encoder = settings.encode.as_ref().map_or(quote_spanned!(span=> #private::None), |(encode, content_type)| {
             let [version, payload] = ["outbox_version", "outbox_payload"].map(ours);
+            let sends = settings.sends.iter().map(|(sends, _)| quote_spanned!(span=> .map(|(_, #payload)| (#sends, #payload))));
             quote_spanned! {span=>
                 #private::Some(#private::Encoder::new::<#sink>(
                     #content_type,
-                    |#version, #payload| #private::encode_with::<#path, _>(#version, #payload, #encode),
+                    |#version, #payload| #private::encode_with::<#path, _>(#version, #payload, #encode) #(#sends)*,
                 ))
             }
         });
@@ -215,6 +216,15 @@ impl Line {
         );
         let subscribed = settings.policy.info();
         let info = Ident::new(&format!("OUTBOX_FORWARD_{n}"), span);
+        let (sends, can_send) = settings.sends.as_ref().map_or_default(|(version, arg)| {
+            let function = |span| {
+                let private = krate.private(span);
+                quote_spanned!(span=> #private::assert_sends)
+            };
+            let is_encoded = settings.encode.is_some();
+            let check = span::const_assert(arg, function, quote!(#info, #version, #is_encoded));
+            (quote_spanned!(span=> .sends(#version)), quote!(#cfg #check))
+        });
         let types = match topic {
             Some(topic) => quote_spanned!(span=> #private::Types::topic(#topic)),
             None => quote_spanned!(span=> #private::Types::of::<#path>()),
@@ -226,11 +236,11 @@ impl Line {
         let of_sink = over(sink);
         let at_sink = krate.private(of_sink);
         Self {
-            import: quote_spanned!(span=> #cfg const #info: &#private::EntryInfo = &#private::EntryInfo::new(#types, #name, #at) #subscribed;),
+            import: quote_spanned!(span=> #cfg const #info: &#private::EntryInfo = &#private::EntryInfo::new(#types, #name, #at) #subscribed #sends;),
             fallback: TokenStream::new(),
             alias: TokenStream::new(),
             part: quote_spanned!(span=> #cfg #private::Part::own(#n, *#info)),
-            check: quote!(#check #cfg #used),
+            check: quote!(#check #can_send #cfg #used),
             entry: quote_spanned!(of_sink=> #cfg #at_sink::Entry::forward::<#sink>(#info, #policy, #encoder)),
             outbound: Some(
                 quote_spanned!(of_sink=> #cfg #at_sink::Outbound::forward::<#sink>(#info)),

@@ -129,6 +129,7 @@ impl<K: Sink> Forwards<K> {
                 )
             },
             examine: is_json,
+            pin: None,
             deliver: |state, slot, messages| {
                 let sink = state.get::<Self>().sinks[slot].clone();
                 Box::pin(async move { sink.deliver(messages).await })

@@ -17,6 +17,7 @@ use crate::{
     handler::{Answering, AnyState, CallItem, Delivery, Policy, Started},
     sink::{Exit, Sink},
     source::entry::Reception,
+    version::back::Pin,
 };
 
 /// The handlers of a relay with state `S`. Create it with [`router!`](crate::router!).
@@ -187,6 +188,10 @@ impl AnyEntry {
         if let Work::Many(Callee::Sink(exit)) = &mut work {
             // An invalid message must not be forwarded.
             exit.examine = info.reads.unwrap_or(exit.examine);
+            // An `encode` function gets the current type, whatever version it writes.
+            let sends = info.sends.filter(|_| exit.encoder.is_none());
+            let steps = listed.types.get(index).steps;
+            exit.pin = sends.map(|version| Pin { version, steps });
         }
         Self {
             info,

@@ -148,13 +148,8 @@ pub(super) fn versions(newest: MessageInfo, form: Form) -> (Vec<Contract>, Vec<N
         };
         let custom = &mut contract.terms.get_or_insert_default().custom;
         custom.extend(may_reject.then(|| whole(Code::Conversion)));
-        if form == Form::Current {
-            let code = if lineage.is_step {
-                schema::STEP
-            } else {
-                schema::FROM
-            };
-            contract.record_function(code, &|payload| {
+        if form == Form::Current && !lineage.is_step {
+            contract.record_function(schema::FROM, message.sample().as_ref(), &|payload| {
                 let written = catch_unwind(AssertUnwindSafe(|| {
                     (newest.read)(lineage.version, &payload_text(payload))
                 }));

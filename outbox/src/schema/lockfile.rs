@@ -196,7 +196,9 @@ impl Lockfile {
     /// Checks that the message type can read what it writes. That can fail because some serde attributes apply only to
     /// serializing or only to deserializing.
     fn read_back(schema: &Schema) -> Result<(), String> {
-        let problems = schema.short.rejects(&schema.short.clone().derived());
+        let mut problems = schema.short.compare(&schema.short.clone().derived());
+        // A comparison that reaches its limit has found no fault in the type. The round trip still tries its payloads.
+        problems.retain(|problem| problem.is_certain || !problem.why.contains("limit of work"));
         if problems.is_empty() {
             return Ok(());
         }
@@ -263,7 +265,8 @@ impl Lockfile {
         if changes.iter().any(Change::is_breaking) {
             let successor = format!("v{}.json", schema.version() + 1);
             let has_successor = self.read(&successor)?.is_some();
-            let advice = advice::advice(&older, &newer, &changes, has_successor, COMMAND);
+            let layout = super::steps::layout(&older);
+            let advice = advice::advice(&older, &newer, &changes, &layout, has_successor, COMMAND);
             return Err(format!("{told}\n{advice}"));
         }
         let renames = advice::lost(&changes);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 use outbox_contracts::{
     build::Build,
     file, payload_text,
-    schema::{DECODE, ENCODE, Terms},
+    schema::{DECODE, ENCODE, Subject as _, Terms},
     service::{self, Entry, Reader},
 };
 
@@ -160,6 +160,8 @@ impl Service {
                 }
                 "does not match this build"
             }
+            // A relay embeds the file, so it has to exist before the test that writes it compiles.
+            Ok(Err(_)) if file::read(path).is_ok_and(|saved| saved.trim().is_empty()) => "is empty",
             Ok(Err(why)) if why.contains(outbox_contracts::MERGE_CONFLICT) => {
                 return Err(format!("can't be read: {why}"));
             }
@@ -221,16 +223,18 @@ impl Service {
                         .zip(reader.versions.last_mut())
                     {
                         let version = newest.version;
-                        newest.record_function(ENCODE, &|payload| {
+                        let sample = info.lineage.message().and_then(|message| message.sample());
+                        newest.record_function(ENCODE, sample.as_ref(), &|payload| {
                             Some(body(
                                 &encoder.encode(version, &payload_text(payload)).ok()?.body,
                             ))
                         });
                     }
 
-                    reader
-                        .forwards
-                        .push(entry(info.name, info.subscriber, exit.encoder.is_some()))
+                    reader.forwards.push(Entry {
+                        sends: info.sends,
+                        ..entry(info.name, info.subscriber, exit.encoder.is_some())
+                    })
                 }
                 _ => reader
                     .handlers
@@ -242,13 +246,18 @@ impl Service {
                 .receptions
                 .iter()
                 .filter(|source| source.topic == reader.topic);
+            let mut messages = self
+                .entries
+                .iter()
+                .filter(|entry| entry.info.topic == reader.topic);
+            let sample = messages.find_map(|entry| entry.info.lineage.message()?.sample());
             let decoders = sources.clone().filter_map(|source| source.message.decode);
             for decode in decoders.filter(|_| form == Form::Current) {
                 let Some(newest) = reader.versions.last_mut() else {
                     continue;
                 };
                 let version = newest.version;
-                newest.record_function(DECODE, &|payload| {
+                newest.record_function(DECODE, sample.as_ref(), &|payload| {
                     let decoded = std::panic::catch_unwind(|| {
                         decode(version, payload_text(payload).as_bytes())
                     });
@@ -281,6 +290,7 @@ fn entry(text: &str, subscriber: Option<&str>, converts: bool) -> Entry {
         name: name.to_owned(),
         subscriber: subscriber.map(str::to_owned),
         converts,
+        sends: None,
     }
 }
 

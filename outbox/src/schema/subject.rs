@@ -47,6 +47,15 @@ impl Subject for MessageInfo {
     fn key_and_tenant(&self, payload: &Value) -> Option<(Option<String>, Option<String>)> {
         Some(run(self.key_and_tenant, payload)??.into())
     }
+
+    fn sample(&self) -> Option<Value> {
+        sample(self, self.version)
+    }
+}
+
+/// The committed sample of a version.
+pub(super) fn sample(message: &MessageInfo, version: u32) -> Option<Value> {
+    super::steps::sample(message, version)?.parse().ok()
 }
 
 fn run<T>(code: fn(&str) -> T, payload: &Value) -> Option<T> {

@@ -5,7 +5,7 @@
 #[doc = include_str!("../../../outbox/docs/publish/contracts.md")]
 mod contracts {}
 
-/// A message with a step, which `tests/steps.rs` uses from a package that has none of its files. Version 1 had `kilograms: u16`.
+/// A message with a step, which `tests/steps` uses from a package that has none of its files. Version 1 had `kilograms: u16`.
 #[outbox::message(
     topic = "parcels.weighed",
     version = 2,

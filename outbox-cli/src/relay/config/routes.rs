@@ -74,5 +74,6 @@ fn entry(name: &str, subscriber: Option<String>) -> Entry {
         name: name.to_owned(),
         subscriber,
         converts: false,
+        sends: None,
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     schema::paths::DEEPEST,
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
     Null,
     Boolean,

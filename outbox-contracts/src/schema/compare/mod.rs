@@ -165,9 +165,8 @@ struct Comparison<'s> {
     sides: Sides,
     branches: RefCell<HashMap<Vec<*const Value>, Rc<[Branch<'s>]>>>,
     automata: RefCell<HashMap<String, Option<Rc<Automaton>>>>,
-    /// The pairs that are being compared, and the branches for which a value is being built. They end the recursion of a type that
-    /// contains itself.
-    comparing: RefCell<Vec<[Vec<Identity>; 2]>>,
+    assumed: RefCell<Assumed>,
+    /// The branches for which a value is being built. They end the recursion of a type that contains itself.
     building: RefCell<Vec<Vec<Identity>>>,
     depth: Cell<usize>,
     steps: Cell<usize>,
@@ -175,6 +174,26 @@ struct Comparison<'s> {
     searches: RefCell<BTreeMap<search::Query, Option<Example<String>>>>,
     /// Whether a search ended at its own limit.
     has_cut_search: Cell<bool>,
+}
+
+/// The pairs that are taken to be compatible: those that are being compared, which ends a recursion, and those that are proved.
+#[derive(Default)]
+struct Assumed {
+    /// The number of pairs that were added before each.
+    pairs: HashMap<[Vec<Identity>; 2], usize>,
+}
+
+impl Assumed {
+    /// Returns the pair's number, or `None` if it is already assumed.
+    fn add(&mut self, pair: [Vec<Identity>; 2]) -> Option<usize> {
+        let number = self.pairs.len();
+        (*self.pairs.entry(pair).or_insert(number) == number).then_some(number)
+    }
+
+    /// Forgets a pair that is not compatible, and the later ones, whose proofs may rest on it.
+    fn refute(&mut self, number: usize) {
+        self.pairs.retain(|_, own| *own < number);
+    }
 }
 
 impl Comparison<'_> {

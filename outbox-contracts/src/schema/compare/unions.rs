@@ -32,10 +32,9 @@ impl<'s> Comparison<'s> {
         let writers = self.branches(writer);
         let pair = [&readers, &writers]
             .map(|branches| Vec::from_iter(branches.iter().map(Branch::identity)));
-        if self.comparing.borrow().contains(&pair) {
+        let Some(known) = self.assumed.borrow_mut().add(pair) else {
             return Vec::new();
-        }
-        self.comparing.borrow_mut().push(pair);
+        };
         let compare = |writer| self.union(&readers, writer, path);
         let mut problems = Vec::from_iter(writers.iter().flat_map(compare));
         if problems.is_empty() {
@@ -45,7 +44,9 @@ impl<'s> Comparison<'s> {
                     .flat_map(|writer| self.union(&readers, writer, path)),
             );
         }
-        self.comparing.borrow_mut().pop();
+        if !problems.is_empty() {
+            self.assumed.borrow_mut().refute(known);
+        }
         problems.sort_by_key(|problem| problem.example.as_ref().err().copied());
         let mut seen = BTreeSet::new();
         problems.retain(|problem| seen.insert((problem.path.clone(), problem.why.clone())));

@@ -6,7 +6,7 @@ use super::round_trip::is_scalar;
 use crate::schema::{
     Code, Schema, Subject,
     inventory::{Origin, Samples, Site, can_coincide},
-    normalize::{text, type_of, values},
+    normalize::{is_of, text, type_of, values},
     paths::encloses,
     values::places::{self, Place},
 };
@@ -59,13 +59,20 @@ pub fn sample_values(json_type: &str) -> Vec<Value> {
 }
 
 impl Schema {
-    /// Samples a function that takes a whole payload, and returns `None` if it fails.
-    pub fn record_function(&mut self, code: &str, run: &dyn Fn(&Value) -> Option<Value>) {
+    /// Samples a function that takes a whole payload, and returns `None` if it fails. `sample` is the version's committed one.
+    pub fn record_function(
+        &mut self,
+        code: &str,
+        sample: Option<&Value>,
+        run: &dyn Fn(&Value) -> Option<Value>,
+    ) {
         let mut site = Site {
             code: code.to_owned(),
             ..Site::new("", Code::Conversion, Origin::User, self.title())
         };
-        let places = places::all(&self.writes, &|payload| run(payload).is_some());
+        let is_accepted = |payload: &Value| run(payload).is_some();
+        let mut places = places::all(&self.writes, &is_accepted);
+        places.extend(in_sample(&places, sample, &is_accepted));
         record(&mut site, &places, &|place, payload| {
             let Some(result) = run(payload) else {
                 return Some(false.into());
@@ -81,6 +88,33 @@ impl Schema {
         inventory.sites.push(site);
         self.set_inventory(&inventory);
     }
+}
+
+/// The same places within the committed sample, for those whose generated payload the code refuses. They have a name of their own, so
+/// that their results are not compared with those of a generated payload.
+pub(in crate::schema) fn in_sample(
+    places: &[Place],
+    sample: Option<&Value>,
+    is_accepted: &dyn Fn(&Value) -> bool,
+) -> Vec<Place> {
+    let Some(sample) = sample.filter(|sample| is_accepted(sample)) else {
+        return Vec::new();
+    };
+    let moved = places.iter().filter_map(|place| {
+        let value = sample.pointer(&place.pointer)?;
+        let is_needed = is_scalar(place)
+            && is_of(value, type_of(&place.schema)?)
+            && !is_accepted(&place.payload);
+        let mut place = is_needed.then(|| place.clone())?;
+        place.schema.entry("examples").or_insert(json!([value]));
+        place.variants.insert("~".to_owned(), "sample".to_owned());
+        Some(Place {
+            payload: sample.clone(),
+            is_decoded: true,
+            ..place
+        })
+    });
+    moved.collect()
 }
 
 fn dependent(result: &Value, usual: &Value, again: &Value, changed: &mut Vec<String>) {

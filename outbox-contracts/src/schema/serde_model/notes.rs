@@ -64,6 +64,12 @@ pub(crate) struct Note {
     /// A key that the map's type accepts, if it does not take any text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<String>,
+    /// All keys that the map's type has, if that is an enum.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) key_names: BTreeSet<String>,
+    /// The paths of the other fields that are omitted if they have their default, with that value, or null if it was not found.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) defaults: BTreeMap<String, Value>,
     /// The paths of the enums that are omitted if they have their default, with that variant.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) omitted: BTreeMap<String, String>,
@@ -139,14 +145,22 @@ impl Schema {
 
     /// Takes the notes of another schema, if nothing else differs. A file of an earlier release then equals its unchanged type.
     pub(crate) fn adopt_notes(&mut self, other: &Self) {
-        if (&self.topic, self.version) == (&other.topic, other.version)
-            && !self.has_notes()
-            && other.has_notes()
-        {
-            self.set_notes_of(Some(other));
-            if self != other {
-                self.set_notes_of(None);
-            }
+        if (&self.topic, self.version) != (&other.topic, other.version) || !other.has_notes() {
+            return;
+        }
+        let mut earlier = other.clone();
+        for root in [&mut earlier.writes, &mut earlier.reads] {
+            let mut notes = stored(root);
+            // Version 0.2.0 wrote notes without these.
+            notes.retain(|_, note| {
+                note.defaults.clear();
+                note.key_names.clear();
+                self.has_notes() && *note != Note::default()
+            });
+            store(root, &notes);
+        }
+        if *self == earlier {
+            self.clone_from(other);
         }
     }
 }

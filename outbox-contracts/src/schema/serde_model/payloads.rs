@@ -77,13 +77,7 @@ impl<'s> Payload<'s> {
 
     /// The path of the value for whose sake the payload was built.
     pub(in crate::schema) fn focus(&self) -> String {
-        let mut path = String::new();
-        let mut whole = self;
-        while let Some((key, part)) = whole.focus.map(|at| &whole.parts[at]) {
-            path = whole.path_of(key, &path);
-            whole = part;
-        }
-        path
+        self.trail().pop().map_or_default(|(path, ..)| path)
     }
 
     pub(in crate::schema) fn focus_pointer(&self) -> String {
@@ -91,6 +85,19 @@ impl<'s> Payload<'s> {
         part.map_or_else(String::new, |(key, part)| {
             format!("/{}{}", escaped(key), part.focus_pointer())
         })
+    }
+
+    /// The values that lead to the focus, outermost first. Each has its path, the pointer of its object or list, and its key.
+    pub(in crate::schema) fn trail(&self) -> Vec<(String, String, &str)> {
+        let (mut path, mut pointer, mut whole) = (String::new(), String::new(), self);
+        let mut trail = Vec::new();
+        while let Some((key, part)) = whole.focus.map(|at| &whole.parts[at]) {
+            path = whole.path_of(key, &path);
+            trail.push((path.clone(), pointer.clone(), key.as_str()));
+            pointer += &format!("/{}", escaped(key));
+            whole = part;
+        }
+        trail
     }
 
     /// The payload in which each field has the scalar that `real` knows for its name. Variants stay the same.

@@ -3,6 +3,9 @@
 //! Renamed and dropped fields are edited into a copy of the earlier schema, which is then compared with the type's schema as usual. A
 //! function has no schema, so `trial.rs` runs the real steps on payloads.
 
+mod back;
+mod described;
+mod examples;
 pub(super) mod skeleton;
 mod trial;
 
@@ -10,12 +13,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+pub use self::skeleton::Layout;
+pub use super::paths::is_within;
 use super::{
     Change, Fields, Incompatibility, Schema, Subject, Terms,
     bounds::integers,
     inventory::can_coincide,
     normalize::type_of,
-    paths::{below, canonical, encloses, is_same_place, is_within, split},
+    paths::{below, canonical, encloses, is_same_place, split},
     same_key,
     serde_model::{Exchange, notes},
     values::places::{self, Place},
@@ -24,20 +29,24 @@ use super::{
 /// What a step does at one path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
+    /// A function provides a missing value, before the other edits.
+    Default,
     /// A function replaces the value.
     Convert,
     /// The field gets this name.
     Rename(&'static str),
     /// The field is removed.
     Drop,
-    /// A function provides a missing value.
+    /// A function provides a value that is missing or null.
     Fill,
 }
 
 /// The steps from one version to the current one.
 pub struct Steps<'s> {
-    /// The edits of each step, oldest first.
-    pub edits: Vec<Vec<(&'static str, Action)>>,
+    /// The edits of each step, oldest first. An edit of a type is listed for each of the type's places.
+    pub edits: Vec<Vec<(&'s str, Action)>>,
+    /// For each step, the edits of the types that have endless places: the type, the path within it, and the action.
+    pub recursive: Vec<&'s [(&'s str, &'s str, Action)]>,
     /// Applies the steps, and decodes and validates the result. Returns the edited payload and the type's own form of it.
     pub read: &'s dyn Fn(&Value) -> Converted,
     /// The current type.
@@ -93,9 +102,9 @@ impl Steps<'_> {
             .collect()
     }
 
-    /// Lists the paths of the first step that none of the version's schemas has.
+    /// Lists the paths of the first step that none of the version's schemas has. `is_alias` knows those that a schema does not show.
     #[must_use]
-    pub fn unknown_paths(&self, files: &[&Schema]) -> Vec<String> {
+    pub fn unknown_paths(&self, files: &[&Schema], is_alias: &dyn Fn(&str) -> bool) -> Vec<String> {
         let exists = |path: &str| {
             let mut roots = files.iter().flat_map(|file| [&file.writes, &file.reads]);
             roots.any(|root| {
@@ -107,7 +116,7 @@ impl Steps<'_> {
         };
         let unknown = self.edits[0].iter().filter(|(path, action)| match action {
             Action::Fill => !exists(split(path).0),
-            _ => !exists(path),
+            _ => !is_alias(path) && !exists(path),
         });
         unknown
             .map(|(path, _)| {
@@ -170,18 +179,22 @@ impl Steps<'_> {
             // Rows from before a field got its default lack it, although the file no longer writes such payloads.
             found.extend(newer.rejects(&edited.as_writer(newer)));
         }
-        let [converted, filled] = [Action::Convert, Action::Fill].map(|action| self.paths(action));
+        let converted = self.paths(Action::Convert);
+        let filled = [self.paths(Action::Fill), self.paths(Action::Default)].concat();
         found.retain(|Incompatibility { path, why }| {
             let is_missing =
                 why.contains("requires") || why.contains("null") || why.contains("omits");
             !(converted.iter().any(|whole| encloses(whole, path))
                 || is_missing && filled.iter().any(|one| is_same_place(one, path)))
         });
-        let found = BTreeSet::from_iter(
-            found
-                .iter()
-                .map(|one| format!("`{}`: {}", one.path, one.why)),
-        );
+        let found = BTreeSet::from_iter(found.iter().map(|Incompatibility { path, why }| {
+            let advice = if why.starts_with("the writer omits") {
+                "; state the earlier value with `default(\"path\", function)`"
+            } else {
+                ""
+            };
+            format!("`{path}`: {why}{advice}")
+        }));
         match found.is_empty() {
             true => self.try_payloads(older, sample, is_latest),
             false => found.into_iter().collect(),
@@ -204,15 +217,21 @@ impl Steps<'_> {
             .edits
             .iter()
             .flatten()
-            .all(|(_, action)| matches!(action, Action::Convert | Action::Fill))
+            .all(|(_, action)| !matches!(action, Action::Rename(_) | Action::Drop))
         {
             return edited;
         }
         for root in [&mut edited.writes, &mut edited.reads] {
             let mut inlined = notes::inlined(canonical(root).into_owned(), &notes::stored(root));
-            for edits in &self.edits {
+            for (edits, recursive) in self.edits.iter().zip(&self.recursive) {
                 let original = inlined.clone();
                 edit(&mut inlined, &original, "", edits);
+                let definitions = inlined.get_mut("$defs").and_then(Value::as_object_mut);
+                for (name, definition) in definitions.into_iter().flatten() {
+                    let own = recursive.iter().filter(|(of_type, ..)| of_type == name);
+                    let own = Vec::from_iter(own.map(|(_, path, action)| (*path, *action)));
+                    edit(definition, &original, "", &own);
+                }
             }
             *root = notes::extracted(inlined);
         }
@@ -225,6 +244,12 @@ impl Steps<'_> {
         inventory.sites.retain_mut(|site| follow(&mut site.field));
         inventory.keys.retain_mut(|site| follow(&mut site.field));
         edited.set_inventory(&inventory);
+        edited.edit_root_note(|note| {
+            let defaults = std::mem::take(&mut note.defaults).into_iter();
+            note.defaults.extend(
+                defaults.filter_map(|(mut path, value)| follow(&mut path).then_some((path, value))),
+            );
+        });
         if let Some(terms) = &mut edited.terms {
             terms.custom.retain_mut(|custom| follow(&mut custom.field));
         }
@@ -336,7 +361,19 @@ fn edit(schema: &mut Value, root: &Value, path: &str, edits: &[(&str, Action)]) 
     }
 }
 
-fn renamed(path: &str, edits: &[(&str, Action)]) -> String {
+/// A schema without its descriptions and other annotations.
+#[must_use]
+pub fn rules_of(schema: &Value) -> Value {
+    let mut rules = schema.clone();
+    super::walk::each(&mut rules, &mut |keywords| {
+        keywords.retain(|keyword, _| !super::paths::is_annotation(keyword));
+    });
+    rules
+}
+
+/// The path that a value has after one step.
+#[must_use]
+pub fn renamed(path: &str, edits: &[(&str, Action)]) -> String {
     let mut renames = Vec::from_iter(edits.iter().filter_map(|(old, action)| match action {
         Action::Rename(new) if is_within(path, old) => Some((*old, *new)),
         _ => None,

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::{Action, Steps};
+use super::{Action, Steps, described::Described};
 use crate::schema::{
     Code, Fields, Schema,
     paths::{below, escaped, is_within, overlaps, split},
-    serde_model::{Shapes, payloads},
+    serde_model::{Payload, Shapes, payloads},
     values::sample::FILLERS,
 };
 
 /// Further problems are likely to have the same cause.
-const MOST: usize = 10;
+pub(super) const MOST: usize = 10;
 
 impl Steps<'_> {
     pub(super) fn try_payloads(
@@ -27,8 +27,8 @@ impl Steps<'_> {
         let was_read = Fields::of(&older.reads);
         let mut code = older.sites();
         code.retain(|site| site.kind == Code::Deserialize && !site.is_known());
-        let real = sample.map(parts).unwrap_or_default();
-        let real = BTreeMap::from_iter(real.iter().map(|(path, _, value)| (split(path).1, *value)));
+        let real = scalars(sample);
+        let mut described = Described::new(self, older);
         let made = [self.paths(Action::Convert), self.paths(Action::Fill)].concat();
         let mut problems = BTreeMap::new();
         let mut is_read = BTreeMap::new();
@@ -41,13 +41,8 @@ impl Steps<'_> {
             {
                 continue;
             }
-            let invented = filled
-                .iter()
-                .filter_map(|all| Some(all.get(at)?.to_value()));
-            let realistic = (!payload.is_extreme)
-                .then(|| payload.with_scalars(&|name| real.get(name).copied()));
             let mut failures = Vec::new();
-            let mut attempts = invented.chain(realistic);
+            let mut attempts = forms(&filled, at, &real);
             let read = attempts.find_map(|given| match (self.read)(&given) {
                 Ok(read) => Some((given, read)),
                 Err(failure) => {
@@ -73,6 +68,11 @@ impl Steps<'_> {
                     .or_insert(format!("{given} is not read: {}; {advice}", failure.why));
                 continue;
             };
+            if is_latest && !payload.is_extreme {
+                for (path, text) in described.problems(payload, &given) {
+                    problems.entry(path).or_insert(text);
+                }
+            }
             let Some(written) = written.filter(|_| !payload.is_extreme && !self.is_view) else {
                 continue;
             };
@@ -117,6 +117,43 @@ impl Steps<'_> {
     }
 }
 
+/// The forms of each payload of a schema, and last the sample.
+pub(super) fn attempts(
+    root: &Value,
+    sample: Option<&Value>,
+    has_extremes: bool,
+) -> Vec<Vec<Value>> {
+    let shapes = Shapes::of(root);
+    let filled = Vec::from_iter((0..FILLERS.len()).map(|filler| payloads(&shapes, filler)));
+    let real = scalars(sample);
+    let wanted = (0..filled[0].len()).filter(|at| has_extremes || !filled[0][*at].is_extreme);
+    let generated = wanted.map(|at| forms(&filled, at, &real).collect());
+    generated
+        .chain(sample.map(|sample| vec![sample.clone()]))
+        .collect()
+}
+
+/// One payload with each filler, and then with the values of the sample.
+fn forms(
+    filled: &[Vec<Payload<'_>>],
+    at: usize,
+    real: &BTreeMap<String, &Value>,
+) -> impl Iterator<Item = Value> {
+    let invented = filled
+        .iter()
+        .filter_map(move |all| Some(all.get(at)?.to_value()));
+    let usual = filled[0].get(at).filter(|payload| !payload.is_extreme);
+    invented.chain(usual.map(|payload| payload.with_scalars(&|name| real.get(name).copied())))
+}
+
+/// The values of a sample, by the names of their fields.
+fn scalars(sample: Option<&Value>) -> BTreeMap<String, &Value> {
+    let parts = sample.into_iter().flat_map(parts);
+    parts
+        .map(|(path, _, value)| (split(&path).1.to_owned(), value))
+        .collect()
+}
+
 /// Whether a value has no effect on the message. Code that reads it fails on nonsense, or gives another result.
 fn is_ignored(
     payload: &Value,
@@ -136,8 +173,8 @@ fn is_ignored(
         .is_some_and(|other| agrees(written, &rewrite(payload).unwrap_or_default(), &other))
 }
 
-/// Whether `other` equals `first` wherever `again` does. A function may fill in a random value.
-fn agrees(first: &Value, again: &Value, other: &Value) -> bool {
+/// Whether `other` equals `first` wherever `again` does. A field's default may be random.
+pub(super) fn agrees(first: &Value, again: &Value, other: &Value) -> bool {
     match first {
         _ if first == again => first == other,
         Value::Object(fields) => fields

@@ -10,6 +10,7 @@ use super::{
     name,
 };
 use crate::schema::{
+    normalize::{normalize, values},
     serde_model::notes::Note,
     values::sample::{FILLERS, sample},
 };
@@ -157,6 +158,10 @@ fn annotate_maps(schema: &mut Value, ty: &str, schemas: &BTreeMap<&str, Value>) 
             {
                 Note::edit(schema, |note| note.key = Some(example));
             }
+            let key_names = variant_names(key, schemas);
+            if schema.get("properties").is_none() {
+                Note::edit(schema, |note| note.key_names = key_names);
+            }
             match pattern {
                 Some(pattern) => (*value, schema["patternProperties"].get_mut(pattern)),
                 None => (*value, schema.get_mut("additionalProperties")),
@@ -168,6 +173,29 @@ fn annotate_maps(schema: &mut Value, ty: &str, schemas: &BTreeMap<&str, Value>) 
     if let Some(part) = part {
         annotate_maps(part, inner, schemas);
     }
+}
+
+/// The names of an enum without data and without a fallback. schemars leaves them out of a map if a variant has a doc comment.
+fn variant_names(ty: &str, schemas: &BTreeMap<&str, Value>) -> BTreeSet<String> {
+    let Some(schema) = schemas
+        .get(ty)
+        .filter(|schema| Note::of(schema).other.is_none())
+    else {
+        return BTreeSet::new();
+    };
+    // A newtype refers to the type that it wraps.
+    if let Some((_, inner)) = schema["$ref"].as_str().and_then(|to| to.rsplit_once('/')) {
+        let inner = schemas
+            .keys()
+            .find(|known| **known != ty && name::base(known) == inner);
+        return inner.map_or_default(|inner| variant_names(inner, schemas));
+    }
+    let variants = normalize(schema, schema);
+    let names: Option<Vec<_>> = variants.iter().map(values).collect();
+    let names = names.into_iter().flatten().flatten();
+    names
+        .filter_map(|name| Some(name.as_str()?.to_owned()))
+        .collect()
 }
 
 /// Probing finds the fallback of an enum with a tag, but not the name of a `content` that no variant has.

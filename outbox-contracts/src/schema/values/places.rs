@@ -138,7 +138,12 @@ pub(in crate::schema) fn all(root: &Value, decodes: &dyn Fn(&Value) -> bool) -> 
 /// Lists the alternatives at one path, without payloads.
 pub(in crate::schema) fn at(root: &Value, path: &str) -> Vec<Place> {
     let canonical = crate::document::canonical(root);
-    let mut places = search(canonical.as_ref().unwrap_or(root), Some(path), None);
+    in_canonical(canonical.as_ref().unwrap_or(root), path)
+}
+
+/// Like [`at`], for a schema that is canonical already. It keeps the notes on the schema's parts, which `at` would remove.
+pub(in crate::schema) fn in_canonical(root: &Value, path: &str) -> Vec<Place> {
+    let mut places = search(root, Some(path), None);
     places.retain(|place| is_same_place(&place.path, path));
     places
 }

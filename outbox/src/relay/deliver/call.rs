@@ -256,16 +256,19 @@ fn examined(
             rows.settle(number, |_| verdict);
             continue;
         }
-        if let Err(text) = examine(callee, served.version, &leased.row.payload) {
-            rows.settle(number, |leased| leased.undecodable(&text));
-            continue;
-        }
+        let version = match examine(callee, served.version, &mut leased.row.payload) {
+            Ok(version) => version,
+            Err(text) => {
+                rows.settle(number, |leased| leased.undecodable(&text));
+                continue;
+            }
+        };
         let is_handler = matches!(callee, Callee::Handler(_));
         let delivery = leased.begins(*claimed_at, now, std::mem::take(headers), is_handler);
         *of_handler = is_handler.then(|| delivery.clone());
         messages.push(CallItem {
             delivery,
-            version: served.version,
+            version,
             payload: std::mem::take(&mut leased.row.payload),
             number,
             answers: answers.clone(),
@@ -296,13 +299,19 @@ fn share_secrets(rows: &mut CallRows, messages: &[CallItem]) {
     }
 }
 
-/// Checks that a message decodes before it goes to a sink. A handler decodes its messages itself.
-fn examine(callee: Callee, version: u32, payload: &str) -> Result<(), Undecodable> {
+/// Checks that a message decodes before it goes to a sink, and converts it if the forward is pinned. Returns the payload's version. A
+/// handler decodes its messages itself.
+fn examine(callee: Callee, version: u32, payload: &mut String) -> Result<u32, Undecodable> {
     let Callee::Sink(exit) = callee else {
-        return Ok(());
+        return Ok(version);
     };
-    // This runs user code: `Deserialize` and the validation rules.
-    match std::panic::catch_unwind(AssertUnwindSafe(|| (exit.examine)(version, payload))) {
+    // This runs user code: `Deserialize`, the validation rules and the functions of steps.
+    let examine = || {
+        (exit.examine)(version, payload)?;
+        exit.pin
+            .map_or(Ok(version), |pin| pin.convert(version, payload))
+    };
+    match std::panic::catch_unwind(AssertUnwindSafe(examine)) {
         Ok(decoded) => decoded,
         Err(panic) => {
             let text = Failed::panicked(&*panic).text;

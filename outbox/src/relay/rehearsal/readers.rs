@@ -130,6 +130,10 @@ impl<'a> Readers<'a> {
 fn read(entry: &AnyEntry, version: u32, payload: &str) -> Result<(), String> {
     if let Work::Many(Callee::Sink(exit)) = &entry.work {
         (exit.examine)(version, payload).map_err(|error| error.to_string())?;
+        if let Some(pin) = exit.pin {
+            pin.convert(version, &mut payload.to_owned())
+                .map_err(|error| error.to_string())?;
+        }
         if let Some(encoder) = exit.encoder {
             encoder
                 .encode(version, payload)

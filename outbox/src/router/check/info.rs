@@ -15,6 +15,7 @@ pub struct EntryInfo {
     pub(super) at: &'static str,
     subscriber: Option<&'static str>,
     version: Option<u32>,
+    pub(crate) sends: Option<u32>,
 }
 
 impl EntryInfo {
@@ -27,6 +28,7 @@ impl EntryInfo {
             at,
             subscriber: None,
             version: None,
+            sends: None,
         }
     }
 
@@ -60,6 +62,13 @@ impl EntryInfo {
         self
     }
 
+    /// Sets the argument `sends`.
+    #[must_use]
+    pub const fn sends(mut self, version: u32) -> Self {
+        self.sends = Some(version);
+        self
+    }
+
     pub(crate) const fn get(&self, index: usize) -> HandlerInfo {
         let message = self.types.get(index);
         HandlerInfo {
@@ -69,6 +78,7 @@ impl EntryInfo {
             order: message.lineage.order,
             subscriber: self.subscriber,
             declared_version: self.version,
+            sends: self.sends,
             all_have_names: message.all_have_names,
             name: self.name,
             at: self.at,
@@ -89,6 +99,8 @@ pub struct HandlerInfo {
     pub(crate) subscriber: Option<&'static str>,
     /// The argument `version`, by which the user confirms that the handler reads fewer versions than the router's other entries.
     pub(crate) declared_version: Option<u32>,
+    /// The version to which a forward is pinned.
+    pub(crate) sends: Option<u32>,
     /// Whether the message is declared with `subscribers`, which requires every handler to have a subscriber name.
     pub(crate) all_have_names: bool,
     pub(crate) name: &'static str,

@@ -8,6 +8,7 @@ pub(crate) mod fields;
 mod groups;
 mod info;
 mod pairs;
+pub(crate) mod pins;
 pub(crate) mod receptions;
 mod required;
 mod table;

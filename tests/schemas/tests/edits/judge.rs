@@ -158,6 +158,7 @@ impl Build {
                 name: "handle".to_owned(),
                 subscriber: None,
                 converts: false,
+                sends: None,
             }],
             versions: file.publishes.clone(),
             ..Reader::default()

@@ -10,6 +10,7 @@ mod model;
 #[expect(dead_code, reason = "the generated programs use it")]
 mod runtime;
 mod source;
+mod steps;
 
 use std::process::Command;
 

@@ -392,11 +392,11 @@ fn each_type_is_reported_once_and_an_allowance_covers_only_that_finding() {
     );
     assert_says(&report, Unknown, &["`With`", "`Tried`", &ids[0]]);
     assert_eq!(ids.len(), 2, "{:#?}", report.lines());
-    let by_topic = Options {
-        allow_unknown: vec!["t".to_owned(), "u".to_owned()],
+    let only_one = Options {
+        allowances: ids[..1].to_vec(),
         ..Options::default()
     };
-    assert_says(&check_with(&new, &[&deployed], &by_topic), Unknown, &[]);
+    assert_says(&check_with(&new, &[&deployed], &only_one), Unknown, &[]);
     let by_id = Options {
         allowances: ids,
         ..Options::default()

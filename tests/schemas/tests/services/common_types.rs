@@ -55,6 +55,7 @@ fn builds(type_name: &'static str) -> [File; 2] {
             name: "store".to_owned(),
             subscriber: None,
             converts: false,
+            sends: None,
         }],
         versions: vec![schema.clone()],
         ..Reader::default()

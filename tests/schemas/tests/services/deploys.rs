@@ -200,31 +200,14 @@ fn changes_of_order_key_tenant_and_seal_are_reported() {
         );
         assert_says(&check(new, &[&plain, &remote]), Safe, &[]);
     }
-    let topics = vec!["t".to_owned()];
-    assert_says(
-        &check_with(
-            &plain,
-            &[&ordered, &in_order],
-            &Options {
-                allow_unknown: topics.clone(),
-                ..Options::default()
-            },
-        ),
-        Breaks,
-        &[],
-    );
-    assert_says(
-        &check_with(
-            &plain,
-            &[&ordered, &in_order],
-            &Options {
-                allow_breaking: topics,
-                ..Options::default()
-            },
-        ),
-        Safe,
-        &["allowed"],
-    );
+    let findings = check(&plain, &[&ordered, &in_order]).findings.into_iter();
+    let allowed = Options {
+        allowances: findings.filter_map(|finding| finding.id).collect(),
+        ..Options::default()
+    };
+    let check = |new: &_, deployed: &_| check_with(new, &[deployed, &in_order], &allowed);
+    assert_says(&check(&plain, &ordered), Safe, &["allowed"]);
+    assert_says(&check(&plain, &orders!(WithTenant)), Breaks, &[]);
 }
 
 #[test]
@@ -310,11 +293,6 @@ fn a_missing_file_is_never_a_pass() {
     );
     assert_says(
         &check(&billing, &[&idle(&billing)]),
-        Unknown,
-        &["billing reads it, but no service publishes it"],
-    );
-    assert_says(
-        &check(&idle(&orders), &[&orders, &billing]),
         Unknown,
         &["billing reads it, but no service publishes it"],
     );

@@ -85,6 +85,7 @@ impl Build {
                 name: name.to_owned(),
                 subscriber: None,
                 converts: false,
+                sends: None,
             }]
         };
         let reader = Reader {

@@ -183,6 +183,7 @@ pub(crate) fn reading(schema: Schema) -> File {
         name: "bill".to_owned(),
         subscriber: None,
         converts: false,
+        sends: None,
     }];
     let reader = Reader {
         topic: schema.topic.clone(),

@@ -13,6 +13,7 @@ mod enums;
 mod events;
 mod everyday;
 mod files;
+mod gate;
 mod generated;
 mod payloads;
 mod random;
@@ -58,10 +59,15 @@ fn check_with(new: &File, deployed: &[&File], options: &Options) -> Report {
     check::check_builds(&build(new), &deployed, None, options)
 }
 
-/// Asserts the verdict, and that the report contains each of the texts.
+/// Asserts the verdict, and that the report or one of its notes contains each of the texts.
 #[track_caller]
 fn assert_says(report: &Report, verdict: Verdict, texts: &[&str]) {
-    let shown = report.lines().join("\n");
+    let notes = report
+        .findings
+        .iter()
+        .filter(|finding| finding.verdict == Verdict::Safe);
+    let notes = notes.map(|note| format!("\n{}", note.what));
+    let shown = report.lines().join("\n") + &String::from_iter(notes);
     assert_eq!(report.verdict, verdict, "{shown}");
     assert!(
         texts.iter().all(|text| shown.contains(text)),

@@ -91,6 +91,10 @@ fn a_new_topic_is_safe_if_its_publisher_is_deployed_first() {
         Unknown,
         &["Deploy its publisher first"],
     );
-    assert_says(&check(&orders, &before), Safe, &["deploy its readers next"]);
+    assert_says(
+        &check(&orders, &before),
+        Safe,
+        &["those behind a broker next"],
+    );
     assert_says(&check(&billing, &[&orders, before[1]]), Safe, &[]);
 }

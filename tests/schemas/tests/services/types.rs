@@ -239,3 +239,22 @@ fn verdicts_on_all_pairs_of_types_agree_with_decoding() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[test]
+fn types_that_all_refer_to_each_other_are_compared_within_the_limit() {
+    macro_rules! linked {
+        ($($name:ident)*) => {$(
+            #[outbox::payload]
+            struct $name { a: Option<Box<A>>, b: Option<Box<B>>, c: Option<Box<C>>, d: Option<Box<D>>, e: Option<Box<E>>, f: Option<Box<F>> }
+        )*};
+    }
+    linked!(A B C D E F);
+    #[outbox::message(topic = "t")]
+    struct Linked {
+        first: A,
+    }
+    let schema = outbox::schema::Schema::of::<Linked>().expect("a schema");
+    let (writes, reads) = (schema.writes().clone(), schema.reads().clone());
+    let schema = outbox_contracts::schema::Schema::new("t", 1, writes, reads);
+    assert_eq!(schema.compare(&schema), []);
+}

@@ -16,6 +16,7 @@ mod keyring;
 mod limits;
 mod options;
 mod payloads;
+mod pins;
 pub(crate) mod plain_sql;
 mod publishing;
 mod raw_rows;

@@ -1,5 +1,11 @@
 //! A new version lists what has changed, and the schema test proves that list against the file of the earlier version.
 
+mod described;
+mod printed;
+mod results;
+mod table;
+mod types;
+
 use std::{fs, process::Command};
 
 use outbox_contracts::{
@@ -77,7 +83,7 @@ fn a_refusal_prints_the_step_that_then_passes_the_test_and_the_check() {
         .replace("amount: rust_decimal::Decimal", "cents: i64")
         .replace("u8", "u32");
     let refusal = accept(&package, &changed).expect_err("refused");
-    let step = r#"version = 2, step(from = 1, convert("lines[].price", convert_money), convert("tax", convert_money), convert("total", convert_money))"#;
+    let step = r#"version = 2, step(from = 1, convert(Money, convert_money))"#;
     assert_says(
         &refusal,
         &[
@@ -100,20 +106,21 @@ fn a_refusal_prints_the_step_that_then_passes_the_test_and_the_check() {
     let stepped = read(&package, "service.json");
     let (first_deploy, lines) = verdict(&stepped, &deployed);
     assert_eq!(first_deploy, Verdict::Safe, "{lines}");
+    assert!(!stepped.contains("samples"), "{stepped}");
     assert_says(
         &verdict(&stepped, &stepped).1,
-        &["trusted", "a step in `M`", "is safe"],
+        &["only tried on samples", "is safe"],
     );
 
-    accept(&package, &second.replace("100.into()", "1000.into()")).expect("accepted");
+    let edited = accept(&package, &second.replace("100.into()", "1000.into()"));
     assert_says(
-        &verdict(&read(&package, "service.json"), &stepped).1,
-        &["UNKNOWN", "this build changes a step"],
+        &edited.expect_err("refused"),
+        &["no longer gives the results"],
     );
 
     fs::remove_file(package.path("schemas/t/v1.json")).expect("a file");
     assert_says(
-        &accept(&package, &second).expect_err("refused"),
+        &run(&package, "accept").expect_err("refused"),
         &["is proved against schemas/t/v1.json"],
     );
     assert!(!package.path("schemas/t/v1.json").exists());
@@ -131,8 +138,8 @@ const STEPS: &[[&str; 4]] = &[
     ["a: Option<u8>", r#"rename("a", "typo")"#, "b: Option<u8>", "does not read this value"],
     ["a: u8", r#"drop("typo")"#, "a: u8", "the earlier version has none"],
     ["a: u8", "", "a: u8, b: u8", "requires this field"],
-    ["a: u8", r#"fill("b", uuid::Uuid::new_v4)"#, "a: u8, b: uuid::Uuid", ""],
-    ["a: u8, c: Option<u8>", r#"fill("b", uuid::Uuid::new_v4)"#, "a: u8, b: uuid::Uuid", "add `drop(\"c\")`"],
+    ["a: u8", r#"fill("b", uuid::Uuid::nil)"#, "a: u8, b: uuid::Uuid", ""],
+    ["a: u8, c: Option<u8>", r#"fill("b", uuid::Uuid::nil)"#, "a: u8, b: uuid::Uuid", "add `drop(\"c\")`"],
     ["a: u8", r#"fill("typo", || 1)"#, "a: u8, b: Option<u8>", "a function writes this value"],
     ["a: u8", r#"fill("b", || "text")"#, "a: u8, b: u8", "expected u8"],
     ["a: Option<bool>", r#"fill("a", || false)"#, "a: bool", ""],
@@ -242,7 +249,7 @@ fn reads(message: &str, version: u32, payload: &str, expected: &str) -> String {
 
 #[test]
 fn the_readmes_step_is_proved_and_reads_earlier_payloads() {
-    let mut blocks = include_str!("../../../README.md").split("```text");
+    let mut blocks = include_str!("../../../../README.md").split("```text");
     let example = blocks
         .find(|block| block.contains("step(from"))
         .expect("a step");
@@ -261,7 +268,7 @@ fn the_readmes_step_is_proved_and_reads_earlier_payloads() {
 
 #[test]
 fn the_manuals_steps_are_proved_and_read_earlier_payloads() {
-    let page = include_str!("../../../outbox/docs/publish/changing-a-message.md");
+    let page = include_str!("../../../../outbox/docs/publish/changing-a-message.md");
     let blocks = page.split("```").skip(1).step_by(2);
     let examples = blocks.filter(|block| block.contains("step(from"));
     let examples = Vec::from_iter(examples.map(|block| block.split_once('\n').expect("lines").1));
@@ -269,20 +276,25 @@ fn the_manuals_steps_are_proved_and_read_earlier_payloads() {
     let types = |amount: &str| {
         format!(
             "use rust_decimal::Decimal;
-            #[outbox::payload] pub struct Money {{ {amount}, currency: String }}
-            #[outbox::payload] pub struct Line {{ price: Money }}"
+            #[outbox::payload] #[derive(Clone)] pub struct Money {{ {amount}, currency: String }}
+            #[outbox::payload] #[derive(Clone)] pub struct Line {{ price: Money }}"
         )
     };
     let first = r#"
         #[outbox::message(topic = "payments.failed")] pub struct PaymentFailed { attempt: u8 }
-        #[outbox::message(topic = "invoices.issued")] pub struct InvoiceIssued { lines: Vec<Line>, total: Money, tax: Option<Money> }"#;
-    let invoice = |amount: &str| {
+        #[outbox::event(prefix = "orders")] pub enum OrderEvent { Placed { id: i64, lines: Vec<Line>, total: Money }, Cancelled { id: i64 } }"#;
+    let sink = "
+        use outbox::{Router, router};
+        #[derive(Clone)] pub struct Http;
+        type App = Http;
+        impl outbox::sink::Sink for Http { async fn deliver(&self, _: Vec<outbox::sink::Outgoing>) {} }";
+    let order = |amount: &str| {
         let money = format!(r#"{{{amount},"currency":"EUR"}}"#);
-        format!(r#"{{"lines":[{{"price":{money}}}],"total":{money},"tax":null}}"#)
+        format!(r#"{{"id":7,"lines":[{{"price":{money}}}],"total":{money}}}"#)
     };
     let second = [
         types("cents: i64"),
-        examples.concat(),
+        examples.concat() + sink,
         reads(
             "PaymentFailed",
             1,
@@ -290,10 +302,10 @@ fn the_manuals_steps_are_proved_and_read_earlier_payloads() {
             r#"{"attempt":255}"#,
         ),
         reads(
-            "InvoiceIssued",
+            "OrderEventPlaced",
             1,
-            &invoice(r#""amount":"12.50""#),
-            &invoice(r#""cents":1250"#),
+            &order(r#""amount":"12.50""#),
+            &order(r#""cents":1250"#),
         ),
     ];
     let cases = cases!();
@@ -301,7 +313,7 @@ fn the_manuals_steps_are_proved_and_read_earlier_payloads() {
     accept(&package, &(types("amount: Decimal") + first)).expect("accepted");
     assert_says(
         &accept(&package, &second.concat()).expect("accepted"),
-        &["4 passed"],
+        &["5 passed"],
     );
 }
 
@@ -353,7 +365,7 @@ fn a_step_of_another_crate_is_proved_against_that_crates_files() {
     assert_eq!(first.writes["required"], serde_json::json!(["kilograms"]));
     assert_says(
         &verdict(&file, &file).1,
-        &["a step in `ParcelWeighed`", "is safe"],
+        &["only tried on samples", "is safe"],
     );
 }
 
@@ -437,6 +449,26 @@ fn a_step_that_cannot_be_proved_or_leaves_a_gap_does_not_compile() {
         ),
         ("step(from = 1)", "write `version = 2`"),
         ("version = 3, step(from = 1)", "add `step(from = 2)`"),
+        (
+            "version = 3, step(from = 2)",
+            "keep `step(from = 1, …)` beside this step",
+        ),
+        (
+            "version = 2, step(from = 1, reversible, drop(\"a\"))",
+            "this edit needs a way back",
+        ),
+        (
+            "version = 2, step(from = 1, drop(\"a\", back = none))",
+            "add `reversible`",
+        ),
+        (
+            "version = 2, step(from = 1, reversible, rename(\"a\", \"b\", back = none))",
+            "needs no function for the way back",
+        ),
+        (
+            "version = 2, step(from = 1, drop(types::Money, \"a\"))",
+            "without a module",
+        ),
         (
             "version = 2, step(drop(\"a\"))",
             "a step begins with the version",
@@ -544,9 +576,10 @@ fn the_printed_step_compiles_and_renames_no_field_that_may_be_unrelated() {
     let printed = refusal
         .lines()
         .skip_while(|line| !line.contains("step(from = 1"));
-    let mut printed = printed.filter(|line| line.starts_with("    ") && line.contains(['#', '{']));
-    let attribute = printed.next().expect("an attribute");
-    let pasted = code(attribute, "cents: u32", "currency: String") + &String::from_iter(printed);
+    let mut printed =
+        printed.filter(|line| line.starts_with("    ") && line.contains(['=', '#', '{']));
+    let attribute = first.replace(')', &format!(", {})", printed.next().expect("arguments")));
+    let pasted = code(&attribute, "cents: u32", "currency: String") + &String::from_iter(printed);
     let pasted = pasted.replace("todo!()", "Ok(Money { cents: u32::from(old.euros) * 100 })");
     assert_says(
         &accept(&package, &pasted).expect_err("the user has not chosen"),
