@@ -108,12 +108,12 @@ impl Schema {
         self
     }
 
-    /// Whether the schema has `x-serde`. Files of earlier releases lack it, and so do types to which no note applies.
+    /// Whether the schema has notes on serde's attributes. Files of earlier releases lack them, and so do types to which no note applies.
     #[must_use]
     pub fn has_notes(&self) -> bool {
         [&self.writes, &self.reads]
             .iter()
-            .any(|root| root.get(KEYWORD).is_some())
+            .any(|root| describe_attributes(&stored(root)))
     }
 
     /// The paths at which the type could not read what it wrote when it was inspected.
@@ -145,7 +145,7 @@ impl Schema {
 
     /// Takes the notes of another schema, if nothing else differs. A file of an earlier release then equals its unchanged type.
     pub(crate) fn adopt_notes(&mut self, other: &Self) {
-        if (&self.topic, self.version) != (&other.topic, other.version) || !other.has_notes() {
+        if (&self.topic, self.version) != (&other.topic, other.version) {
             return;
         }
         let mut earlier = other.clone();
@@ -168,6 +168,19 @@ impl Schema {
 /// A file with invalid notes is refused when it is parsed.
 pub(in crate::schema) fn stored(root: &Value) -> Notes {
     Notes::deserialize(&root[KEYWORD]).unwrap_or_default()
+}
+
+/// Defaults and the names of keys are also recorded beside types whose attributes are unknown. They are therefore no sign that a field without
+/// a note is an ordinary one, and not a part of a flattened `Option`.
+pub(super) fn describe_attributes(notes: &Notes) -> bool {
+    notes.values().any(|note| {
+        let found = Note {
+            defaults: note.defaults.clone(),
+            key_names: note.key_names.clone(),
+            ..Note::default()
+        };
+        *note != found
+    })
 }
 
 fn store(root: &mut Value, notes: &Notes) {

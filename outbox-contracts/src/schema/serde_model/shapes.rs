@@ -92,7 +92,7 @@ impl Shapes {
         let notes = notes::stored(root);
         let root = labelled(canonical(root).into_owned(), &notes);
         let mut builder = Builder {
-            has_notes: !notes.is_empty(),
+            has_notes: notes::describe_attributes(&notes),
             alternatives: 0,
             wanted: Vec::new(),
             known: HashMap::new(),
