@@ -168,13 +168,18 @@ BEGIN
     IF broken IS NOT NULL THEN
         RAISE check_violation USING MESSAGE = 'new row for relation "outbox" breaks a rule of the outbox: ' || broken;
     END IF;
-    IF NEW.key IS NULL THEN
+    IF TG_OP <> 'INSERT' OR NEW.key IS NULL THEN
         RETURN NEW;
-    ELSIF TG_OP = 'INSERT' AND NEW.message_id IS NULL AND NEW.state = 'pending'
+    ELSIF NEW.message_id IS NULL AND NEW.state = 'pending'
         AND (NEW.available_at BETWEEN statement_timestamp() AND clock_timestamp()
             OR clock_timestamp() < statement_timestamp() AND NEW.available_at < statement_timestamp() + interval '1 second')
     THEN
-        NEW.available_at := "public"."outbox_stamp"(1);
+        IF NEW.expires_from = NEW.available_at THEN
+            NEW.expires_from := "public"."outbox_stamp"(1);
+            NEW.available_at := NEW.expires_from;
+        ELSE
+            NEW.available_at := "public"."outbox_stamp"(1);
+        END IF;
         -- Otherwise the message would look delayed.
         NEW.created_at := CASE WHEN NEW.created_at >= statement_timestamp() THEN clock_timestamp() ELSE NEW.created_at END;
     END IF;

@@ -325,7 +325,7 @@ async fn unnoticed(db: Db, change: &'static str) {
             let fresh = db.another_pool(1).await;
             fresh.publish(&Task::named("due")).await;
             all_delivered(&db).await;
-            insert_expired(&db, "expired").await;
+            insert_expired(&fresh, "expired").await;
             all_delivered(&db).await;
         };
         served().await;
