@@ -147,7 +147,7 @@ struct Service {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let pool = open().await?;
-    let relay = Relay::builder(&pool, &HANDLERS)
+    let relay = Relay::builder("shop", &pool, &HANDLERS)
         .state(App { mailer: Mailer })
         .grace(Duration::from_secs(10))
         .build()

@@ -123,7 +123,7 @@ async fn with_the_library(pool: &SqlitePool) -> anyhow::Result<()> {
     tx.commit().await?;
 
     let mailer = Mailer::default();
-    let relay = Relay::builder(pool, &ROUTER)
+    let relay = Relay::builder("shop", pool, &ROUTER)
         .state(mailer.clone())
         .build()
         .await?;

@@ -141,7 +141,7 @@ async fn main() -> anyhow::Result<()> {
 
     println!("4. A relay starts.");
     let mailer = Mailer::default();
-    let relay = Relay::builder(&pool, &ROUTER)
+    let relay = Relay::builder("shop", &pool, &ROUTER)
         .state(App {
             mailer: mailer.clone(),
         })

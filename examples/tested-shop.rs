@@ -109,7 +109,7 @@ async fn main() -> anyhow::Result<()> {
             set_up(&pool, &outbox).await.expect("sets up");
             pay(&pool, &outbox, 1).await.expect("pays");
             pay(&pool, &outbox, 2).await.expect("pays");
-            let relay = Relay::builder(&pool, router)
+            let relay = Relay::builder("shop", &pool, router)
                 .outbox(&outbox)
                 .state(pool.clone());
             (Kit::new(relay.build().await.expect("builds")), &pool)

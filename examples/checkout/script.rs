@@ -130,7 +130,7 @@ async fn relay(app: &App, router: &Router<App>, pool: &PgPool) -> anyhow::Result
         pool: pool.clone(),
         outbox: app.outbox.clone(),
     };
-    let relay = Relay::builder(&app.pool, router)
+    let relay = Relay::builder("shop", &app.pool, router)
         .outbox(&app.outbox)
         .state(state)
         .concurrency(4)

@@ -54,7 +54,7 @@ async fn write_receipt(
 /// Runs the relay until the process that started it closes its standard input.
 pub(crate) async fn serve(url: &str) -> anyhow::Result<()> {
     let pool = bank::connect(url).await?;
-    let relay = Relay::builder(&pool, &ROUTER)
+    let relay = Relay::builder("shop", &pool, &ROUTER)
         .outbox(&bank::outbox()?)
         .state(App { pool: pool.clone() })
         // The messages of a killed relay wait until their leases expire. The default of 30 s is too long for a demo.

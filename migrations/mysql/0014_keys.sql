@@ -1,9 +1,16 @@
--- Adds what `replace` needs in order to wait for the earlier call, and the request that has caused a journal entry. No table is copied,
--- and every statement can be run again.
+-- Adds what `replace` needs in order to wait for the earlier call, the request that has caused a journal entry, and the services of
+-- each topic. No table is copied, and every statement can be run again.
 
 SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = DATABASE() AND table_name = 'outbox_journal' AND column_name = 'request'),
     'ALTER TABLE `outbox_journal` ADD COLUMN `request` BIGINT',
+    'DO 0');
+PREPARE outbox_step FROM @outbox_step;
+EXECUTE outbox_step;
+
+SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
+    WHERE table_schema = DATABASE() AND table_name = 'outbox_topics' AND column_name = 'services'),
+    'ALTER TABLE `outbox_topics` ADD COLUMN `services` LONGTEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin',
     'DO 0');
 PREPARE outbox_step FROM @outbox_step;
 EXECUTE outbox_step;

@@ -186,13 +186,14 @@ CREATE TABLE IF NOT EXISTS `outbox_settings` (
 ) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4
     /*!80017 COLLATE utf8mb4_0900_bin */ /*M! COLLATE utf8mb4_nopad_bin */;
 
--- How relays serve each topic.
+-- How relays serve each topic, and which services read it. A pattern such as `orders.*` has a row too.
 CREATE TABLE IF NOT EXISTS `outbox_topics` (
     `topic` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
     `ordered` BOOLEAN NOT NULL DEFAULT FALSE,
     `has_unnamed_handler` BOOLEAN NOT NULL DEFAULT FALSE,
     `order_group` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin,
-    `received` BOOLEAN NOT NULL DEFAULT FALSE
+    `received` BOOLEAN NOT NULL DEFAULT FALSE,
+    `services` LONGTEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin
 ) ENGINE = InnoDB;
 
 -- The lanes of ordered topics. One relay at a time holds a lane, and delivers its messages.

@@ -1,5 +1,6 @@
--- Adds what `replace` needs in order to wait for the earlier call, frees dedup keys whose period has ended, and keeps the order of messages
--- when the clock steps back. No table is rewritten, no index changes, and the tables are locked only at the end.
+-- Adds what `replace` needs in order to wait for the earlier call, frees dedup keys whose period has ended, keeps the order of messages
+-- when the clock steps back, and records the services of each topic. No table is rewritten, no index changes, and the tables are locked only at
+-- the end.
 
 -- This fails if migration 9 was skipped, which would later replace the new function.
 DO $$
@@ -183,3 +184,5 @@ CREATE TRIGGER "outbox_inserted" BEFORE INSERT ON "public"."outbox"
     FOR EACH ROW WHEN (NEW."seq" <> 0) EXECUTE FUNCTION "public"."outbox_check"();
 
 ALTER TABLE "public"."outbox_journal" ADD COLUMN "request" bigint;
+
+ALTER TABLE "public"."outbox_topics" ADD COLUMN "services" jsonb;

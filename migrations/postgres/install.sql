@@ -289,13 +289,14 @@ CREATE TABLE "public"."outbox_settings" (
     "value" text NOT NULL
 );
 
--- How relays serve each topic.
+-- How relays serve each topic, and which services read it. A pattern such as `orders.*` has a row too.
 CREATE TABLE "public"."outbox_topics" (
     "topic" text COLLATE "C" PRIMARY KEY,
     "ordered" boolean NOT NULL DEFAULT false,
     "has_unnamed_handler" boolean NOT NULL DEFAULT false,
     "order_group" text COLLATE "C",
-    "received" boolean NOT NULL DEFAULT false
+    "received" boolean NOT NULL DEFAULT false,
+    "services" jsonb
 );
 
 -- The lanes of ordered topics. One relay at a time holds a lane, and delivers its messages.

@@ -1,8 +1,9 @@
--- Adds what `replace` needs in order to wait for the earlier call, and keeps the order of messages when the clock steps back. No table is
--- copied.
+-- Adds what `replace` needs in order to wait for the earlier call, keeps the order of messages when the clock steps back, and records
+-- the services of each topic. No table is copied.
 
 ALTER TABLE "main"."outbox" ADD COLUMN "follows" TEXT;
 ALTER TABLE "main"."outbox_journal" ADD COLUMN "request" INTEGER;
+ALTER TABLE "main"."outbox_topics" ADD COLUMN "services" TEXT;
 
 -- The newest time that an ordered message has got, and whether the clock was behind that time. The table has one row.
 CREATE TABLE "main"."outbox_clock" (

@@ -228,13 +228,14 @@ CREATE TABLE "main"."outbox_settings" (
     "value" TEXT NOT NULL
 );
 
--- How relays serve each topic.
+-- How relays serve each topic, and which services read it. A pattern such as `orders.*` has a row too.
 CREATE TABLE "main"."outbox_topics" (
     "topic" TEXT PRIMARY KEY NOT NULL,
     "ordered" INTEGER NOT NULL DEFAULT 0 CHECK ("ordered" IN (0, 1)),
     "has_unnamed_handler" INTEGER NOT NULL DEFAULT 0 CHECK ("has_unnamed_handler" IN (0, 1)),
     "order_group" TEXT,
-    "received" INTEGER NOT NULL DEFAULT 0 CHECK ("received" IN (0, 1))
+    "received" INTEGER NOT NULL DEFAULT 0 CHECK ("received" IN (0, 1)),
+    "services" TEXT
 );
 
 -- The lanes of ordered topics. One relay at a time holds a lane, and delivers its messages.

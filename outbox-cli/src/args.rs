@@ -134,6 +134,7 @@ pub(crate) enum Command {
     PassOver(PassOver),
     Unorder(Unorder),
     Ungroup(Ungroup),
+    Services(Services),
     Subscribers(Subscribers),
     Unsubscribe(Unsubscribe),
     Replay(Replay),
@@ -271,7 +272,7 @@ pub(crate) struct Resume {
 #[derive(Debug, Group)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Topics {
-    /// Topic name
+    /// A topic, a subscriber as TOPIC@NAME, or a subscriber on several topics, such as 'orders.*@mailer'
     pub(crate) topic: Option<String>,
     /// The pause of all topics, including those that have no messages yet
     #[arg(long)]
@@ -347,6 +348,28 @@ pub(crate) struct Ungroup {
     pub(crate) topic: String,
 }
 
+/// List the services and what they read, or forget a retired one
+///
+/// A relay records its service's topics when it starts, and they stay recorded while it is stopped. No other service can take them
+/// without `shares_with`. --forget frees them. It changes no message, and ends no subscription.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  outbox services
+  outbox services --forget shop              the service is retired
+  outbox services --forget shop 'orders.*'   it has handed these topics over")]
+pub(crate) struct Services {
+    /// Remove the entries of the service with this name
+    #[arg(long, value_name = "NAME", conflicts_with = "json")]
+    pub(crate) forget: Option<String>,
+    /// With --forget, only this topic, or those that match a pattern
+    #[arg(value_name = "TOPICS", requires = "forget")]
+    pub(crate) topics: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
 /// List the subscribers of each topic
 ///
 /// When a topic has several subscribers, each gets its own copy of every message, shown under a name such as `orders.placed@mailer`.
@@ -366,10 +389,10 @@ pub(crate) struct Subscribers {
 #[command(after_help = "\
 Examples:
   outbox unsubscribe orders.placed@search --dry-run
-  outbox unsubscribe orders.placed@search --to finder     rename the subscriber
+  outbox unsubscribe 'orders.*@search' --to finder        rename the subscriber
   outbox unsubscribe orders.placed --all                  return to a single unnamed handler")]
 pub(crate) struct Unsubscribe {
-    /// The subscriber, as `topic@name`; with --all, only the topic
+    /// The subscriber, as `topic@name`, or with a pattern such as 'orders.*@mailer'; with --all, only the topic
     #[arg(value_name = "TOPIC@NAME")]
     pub(crate) subscriber: String,
     /// Transfer all of the subscriber's messages to the subscriber with this name
@@ -430,6 +453,9 @@ Examples:
   outbox relay --config outbox.toml
 
 Example configuration:
+  [relay]
+  name = \"${SERVICE_NAME}\"
+
   [forward]
   \"orders.*\" = \"kafka.events\"
 

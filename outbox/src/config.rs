@@ -186,7 +186,7 @@ impl OutboxBuilder {
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// // The relay and the publishers must use the same outbox.
     /// let outbox = Outbox::builder().transaction_pooling(true).build()?;
-    /// let relay = Relay::builder(pool, router).outbox(&outbox).build().await?;
+    /// let relay = Relay::builder("shop", pool, router).outbox(&outbox).build().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -186,6 +186,59 @@ impl Types {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &MessageType> {
         (0..self.count()).map(|index| self.get(index))
     }
+
+    /// The variants of the innermost enum through which the message at `index` is listed.
+    fn variants_around(&self, mut index: usize) -> Option<&'static [Self]> {
+        let &Self::Event { variants, .. } = self else {
+            return None;
+        };
+        for variant in variants {
+            if index < variant.count() {
+                return variant.variants_around(index).or(Some(variants));
+            }
+            index -= variant.count();
+        }
+        None
+    }
+
+    /// The enum to which the message at `index` belongs.
+    pub(crate) fn enum_of(&self, index: usize) -> Option<EnumOf> {
+        let message = self.get(index);
+        let listed = self.variants_around(index);
+        let Some(Self::Event { variants, .. }) = message.event.map(|event| event()) else {
+            return listed.map(|variants| EnumOf {
+                variants,
+                name: message.variant.split("::").next(),
+                is_whole: true,
+            });
+        };
+        Some(EnumOf {
+            variants,
+            name: None,
+            is_whole: listed.is_some_and(|listed| topics(listed).eq(topics(variants))),
+        })
+    }
+}
+
+fn topics(variants: &'static [Types]) -> impl Iterator<Item = &'static str> {
+    let messages = variants.iter().flat_map(Types::iter);
+    messages.map(|message| message.topic)
+}
+
+/// The enum of a message that a handler or forward takes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EnumOf {
+    variants: &'static [Types],
+    /// Set for `derive(Event)`, whose messages exist without the enum.
+    pub(crate) name: Option<&'static str>,
+    /// Whether the handler or forward takes the enum, and not only this variant.
+    pub(crate) is_whole: bool,
+}
+
+impl EnumOf {
+    pub(crate) fn topics(self) -> impl Iterator<Item = &'static str> {
+        topics(self.variants)
+    }
 }
 
 /// The description of one message type.
@@ -196,6 +249,8 @@ pub struct MessageType {
     pub(crate) hash: u64,
     /// The variant through which the message was listed, or an empty string.
     pub(crate) variant: &'static str,
+    /// See [`Message::OUTBOX_EVENT`].
+    event: Option<fn() -> Types>,
     pub(crate) lineage: Lineage,
     pub(crate) steps: &'static [Step],
     /// Set by `subscribers`.
@@ -216,6 +271,7 @@ pub(crate) type ReadKeyAndTenant = fn(u32, &str) -> Option<(Option<String>, Opti
 impl MessageType {
     const fn of<M: Message>() -> Self {
         Self {
+            event: M::OUTBOX_EVENT,
             steps: M::OUTBOX_STEPS,
             all_have_names: M::SUBSCRIBERS,
             is_read: M::IS_READ,
@@ -241,6 +297,7 @@ impl MessageType {
             topic,
             hash: hash_64(topic),
             variant: "",
+            event: None,
             lineage,
             steps: &[],
             all_have_names: false,

@@ -161,9 +161,9 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const OUTBOX_IS_READ_ELSEWHERE: bool = false;
 
-    /// Whether `#[outbox::event]` generated the type for a variant.
+    /// Describes the enum for whose variant `#[outbox::event]` generated the type. A constant would refer to itself.
     #[doc(hidden)]
-    const OUTBOX_IS_VARIANT: bool = false;
+    const OUTBOX_EVENT: Option<fn() -> crate::event::Types> = None;
 
     /// Generates the JSON Schema of the message.
     #[cfg(feature = "contracts")]

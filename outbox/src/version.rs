@@ -25,7 +25,7 @@ pub struct Lineage {
     has_tenant: bool,
     /// Set by `role = reader`, which says that another type may have the same topic and version.
     pub(crate) is_view: bool,
-    /// See [`Message::OUTBOX_IS_VARIANT`].
+    /// See [`Message::OUTBOX_EVENT`].
     pub(crate) is_in_enum: bool,
     /// Whether this version or an earlier one is declared `sealed`.
     pub(crate) needs_seal: bool,
@@ -57,7 +57,7 @@ impl Lineage {
             path: M::PATH,
             has_tenant: M::HAS_TENANT,
             is_view: M::OUTBOX_HAS_ROLE && M::IS_READ,
-            is_in_enum: M::OUTBOX_IS_VARIANT,
+            is_in_enum: M::OUTBOX_EVENT.is_some(),
             needs_seal: M::SEALED_ONLY || matches!(M::EARLIER, Some(earlier) if earlier.needs_seal),
             order: M::ORDER,
             group: M::ORDER_GROUP,
@@ -78,7 +78,7 @@ impl Lineage {
         Self {
             has_tenant: M::HAS_TENANT,
             is_view: M::OUTBOX_HAS_ROLE && M::IS_READ,
-            is_in_enum: M::OUTBOX_IS_VARIANT,
+            is_in_enum: M::OUTBOX_EVENT.is_some(),
             needs_seal: M::SEALED_ONLY || matches!(earlier, Some(earlier) if earlier.needs_seal),
             order: M::ORDER,
             group: M::ORDER_GROUP,

@@ -17,3 +17,9 @@ unpack_release() {
     version=0.0.$((16#$(git rev-parse "$commit" | cut -c1-7)))
     sed -i.bak -E "s/^version = \".*\"/version = \"$version\"/; /^outbox/ s/\"=[0-9.]+\"/\"=$version\"/" "$tree/Cargo.toml"
 }
+
+# usage: adapt_to_release FOLDER
+# Lets today's programs in the folder compile against 0.2, whose relays take no name.
+adapt_to_release() {
+    find "$1" -name '*.rs' -exec sed -i.bak -E 's/Relay::(builder|forwarding)\("[a-z]+", /Relay::\1(/' {} +
+}

@@ -43,7 +43,7 @@ async fn open(url: &str, journal: SqliteJournalMode) -> Result<SqlitePool> {
 }
 
 async fn relay(url: &str, pool: &SqlitePool) -> Result<Relay<SqlitePool>> {
-    let relay = Relay::builder(&outbox::connect(url)?, &ROUTER).state(pool.clone());
+    let relay = Relay::builder("shop", &outbox::connect(url)?, &ROUTER).state(pool.clone());
     Ok(relay.build().await?)
 }
 

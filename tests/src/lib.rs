@@ -188,20 +188,21 @@ macro_rules! each {
 }
 
 /// Builds a relay that reacts fast, with the given settings as overrides:
-/// `relay!(db, LAB, recorder; lease(secs(1)), concurrency(4))`.
+/// `relay!(db, LAB, recorder; lease(secs(1)), concurrency(4))`. Its service is `lab`, unless a name follows the state.
 #[macro_export]
 macro_rules! relay {
-    ($db:expr, $router:expr, $state:expr $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {
-        $crate::try_relay!($db, $router, $state $(; $($setting($($value),*)),*)?).expect("the relay's settings are right")
+    ($db:expr, $router:expr, $state:expr $(, $service:expr)? $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {
+        $crate::try_relay!($db, $router, $state $(, $service)? $(; $($setting($($value),*)),*)?).expect("the relay's settings are right")
     };
 }
 
 /// Like [`relay!`], for settings that may be rejected.
 #[macro_export]
 macro_rules! try_relay {
-    ($db:expr, $router:expr, $state:expr $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {
+    ($db:expr, $router:expr, $state:expr $(, $service:expr)? $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {
         {
-            let builder = $crate::each!($db, pool => outbox::Relay::builder(pool, &$router))
+            let service: &str = [$($service,)? "lab"][0];
+            let builder = $crate::each!($db, pool => outbox::Relay::builder(service, pool, &$router))
                 .state($state.clone())
                 .outbox(&$db.outbox())
                 .poll_interval($crate::wait::millis(50))

@@ -61,7 +61,7 @@ impl Service {
     }
 
     async fn spawn(&self, db: &Db, router: &outbox::Router<Self>) -> RelayHandle {
-        let builder = each!(db, pool => Relay::builder(pool, router));
+        let builder = each!(db, pool => Relay::builder("lab", pool, router));
         let builder = builder.state(self.clone()).poll_interval(millis(50));
         builder.build().await.expect("valid settings").spawn()
     }

@@ -114,7 +114,7 @@ pub async fn frozen_with_many_topics(
         forwards?.topic(&topic, [1], tested.clone())
     });
     let forwards = forwards.expect("valid topics");
-    let relay = crate::each!(db, pool => Relay::forwarding(pool, forwards));
+    let relay = crate::each!(db, pool => Relay::forwarding("lab", pool, forwards));
     let relay = relay.max_attempts(1).handler_timeout(timeout).build();
     let relay = relay.await.expect("a relay").spawn();
 

@@ -34,7 +34,7 @@ struct UnitOfWork(sqlx::PgTransaction<'static>);
 
 async fn with_other_types(delivery: outbox::Delivery, work: &mut UnitOfWork) {
     let _ = delivery.begin::<sqlx::Postgres>(&OtherPool);
-    let _ = outbox::Relay::builder(&OtherPool, &ROUTER);
+    let _ = outbox::Relay::builder("shop", &OtherPool, &ROUTER);
     let _ = Placed.publish(work);
 }
 

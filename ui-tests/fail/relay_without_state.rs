@@ -19,18 +19,18 @@ async fn bill(_: OrderPlaced, State(_): State<Mailer>) {}
 static ROUTER: Router<App> = outbox::router![bill];
 
 async fn forgotten(pool: sqlx::PgPool) -> Result<(), outbox::Error> {
-    let relay = Relay::builder(&pool, &ROUTER).concurrency(8).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER).concurrency(8).build().await?;
     relay.drain().await?;
     Ok(())
 }
 
 async fn of_another_type(pool: sqlx::PgPool) -> Result<(), outbox::Error> {
-    Relay::builder(&pool, &ROUTER).state(Mailer).build().await?.drain().await?;
+    Relay::builder("shop", &pool, &ROUTER).state(Mailer).build().await?.drain().await?;
     Ok(())
 }
 
 async fn no_pool(pool: String) -> Result<(), outbox::Error> {
-    Relay::builder(&pool, &ROUTER).state(App { mailer: Mailer }).build().await?;
+    Relay::builder("shop", &pool, &ROUTER).state(App { mailer: Mailer }).build().await?;
     Ok(())
 }
 

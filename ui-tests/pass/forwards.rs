@@ -82,7 +82,7 @@ static ROUTER: outbox::Router<App> = outbox::router![
 
 async fn relay(pool: &SqlitePool) -> Result<Relay<App>, outbox::Error> {
     let broker = Broker { refuses: false };
-    Relay::builder(pool, &ROUTER).state(App { broker }).build().await
+    Relay::builder("shop", pool, &ROUTER).state(App { broker }).build().await
 }
 
 fn main() {

@@ -82,11 +82,11 @@ fn generic<S>() -> Router<S> {
 async fn relays(pool: sqlx::SqlitePool) {
     // The state is inferred from the builder.
     let without = outbox::router![ship, billing::bill; requires A];
-    let _ = Relay::builder(&pool, &without).build().await;
+    let _ = Relay::builder("shop", &pool, &without).build().await;
     let with = outbox::router![ship, billing::charge];
-    let _ = Relay::builder(&pool, &with).state(App { mailer: Mailer }).build().await;
-    let _ = Relay::builder(&pool, &STATIC).state(App { mailer: Mailer }).build().await;
-    let _ = Relay::builder(&pool, &outbox::router![ship]).build().await;
+    let _ = Relay::builder("shop", &pool, &with).state(App { mailer: Mailer }).build().await;
+    let _ = Relay::builder("shop", &pool, &STATIC).state(App { mailer: Mailer }).build().await;
+    let _ = Relay::builder("shop", &pool, &outbox::router![ship]).build().await;
 }
 
 fn main() {

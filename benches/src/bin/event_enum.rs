@@ -113,7 +113,7 @@ async fn measure(pool: &PgPool, side: &Side, keys: u64) -> Result<[f64; 5], Box<
         Seen::default(),
     );
     outbox.migrate(pool).await?;
-    let relay = Relay::builder(pool, &side.router)
+    let relay = Relay::builder("bench", pool, &side.router)
         .outbox(&outbox)
         .state(seen.clone())
         .build()

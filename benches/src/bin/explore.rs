@@ -41,7 +41,7 @@ async fn scenario() -> (Kit<SqlitePool>, Db) {
     let Db::Sqlite(sqlite) = &db else {
         unreachable!("the database is SQLite")
     };
-    let relay = Relay::builder(&sqlite.pool, &ROUTER).state(sqlite.pool.clone());
+    let relay = Relay::builder("bench", &sqlite.pool, &ROUTER).state(sqlite.pool.clone());
     (Kit::new(relay.build().await.expect("builds")), db)
 }
 

@@ -101,7 +101,10 @@ async fn measure(
     let before = commits(&admin).await?;
 
     let pool = connect().await?;
-    let relay = Relay::builder(&pool, &ROUTER).build().await?.spawn();
+    let relay = Relay::builder("bench", &pool, &ROUTER)
+        .build()
+        .await?
+        .spawn();
     let (messages, random) = (rate * SECONDS, RandomState::new());
     let mut next = Instant::now();
     for number in 0..messages {

@@ -120,7 +120,7 @@ async fn main() -> Result<(), Failure> {
     if candidate == "by-hand" {
         tokio::spawn(or_exit(by_hand(pool.clone(), Arc::clone(&committed))));
     } else if candidate == "hanging" {
-        let relay = with!(&pool, |pool, _| Relay::builder(pool, &FORWARD));
+        let relay = with!(&pool, |pool, _| Relay::builder("bench", pool, &FORWARD));
         _relay = Some(relay.state(webhook().await?).build().await?.spawn());
     } else if candidate != "orders-only" {
         let router = if candidate == "plain" {
@@ -129,7 +129,7 @@ async fn main() -> Result<(), Failure> {
             &ORDERED
         };
         _relay = Some(
-            with!(&pool, |pool, _| Relay::builder(pool, router))
+            with!(&pool, |pool, _| Relay::builder("bench", pool, router))
                 .build()
                 .await?
                 .spawn(),

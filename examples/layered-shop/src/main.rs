@@ -73,7 +73,7 @@ async fn main() -> anyhow::Result<()> {
         }
     });
     let ledger = Ledger { pool: pool.clone() };
-    let relay = Relay::builder(&pool, &ROUTER)
+    let relay = Relay::builder("shop", &pool, &ROUTER)
         .state(App {
             ledger: ledger.clone(),
             mail: Mail {

@@ -51,7 +51,7 @@ async fn main() -> Result<()> {
 
     let arn = arn.clone();
     let sns = Sns::new(settlements::sns(endpoint), &[], move |_| arn.clone());
-    let relay = Relay::builder(&pool, &ROUTER)
+    let relay = Relay::builder("shop", &pool, &ROUTER)
         .state(App { sns })
         .build()
         .await?

@@ -35,7 +35,7 @@ async fn service(
         .table(format!("{schema}.outbox"))
         .build()?;
     outbox.migrate(&pool).await?;
-    let relay = Relay::builder(&pool, router).outbox(&outbox);
+    let relay = Relay::builder("shop", &pool, router).outbox(&outbox);
     let relay = relay.state(pool.clone()).build().await?;
     Ok((pool, outbox, relay))
 }

@@ -67,7 +67,7 @@ impl Service {
         let network = Network::default();
         tokio::spawn(axum::serve(listener, network.in_front_of(routes)).into_future());
 
-        let relay = Relay::builder(&pool, self.router)
+        let relay = Relay::builder(self.name, &pool, self.router)
             .state(App {
                 pool: pool.clone(),
                 sink,

@@ -21,6 +21,7 @@ mod purge;
 mod relay;
 mod scan;
 pub(crate) mod schema_files;
+mod services;
 mod stats;
 mod story;
 mod subscribers;
@@ -101,6 +102,7 @@ async fn dispatch(args: Args) -> Result<(), Failure> {
         Command::PassOver(args) => order::pass_over(&database, &args).await,
         Command::Ungroup(args) => order::ungroup(&database, &args).await,
         Command::Unorder(args) => order::unorder(&database, &args).await,
+        Command::Services(args) => services::services(&database, &args).await,
         Command::Subscribers(args) => subscribers::subscribers(&database, &args).await,
         Command::Unsubscribe(args) => subscribers::unsubscribe(&database, &args).await,
         Command::Replay(args) => subscribers::replay(&database, &args).await,

@@ -29,10 +29,13 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
         )));
     }
     print(&format!(
-        "{topic} is paused; run `{OUTBOX} resume {topic}` to resume it"
+        "{topic} is paused; run `{OUTBOX} resume {}` to resume it",
+        word(topic)
     ))?;
     // The pause has taken effect, so a failed lookup of the topic must not fail the command.
-    if let Ok(false) = topics::is_known(database, topic).await {
+    if !topic.contains('*')
+        && let Ok(false) = topics::is_known(database, topic).await
+    {
         tell(&format!(
             "unknown topic {topic}: it has no messages, and no live relay serves it; check the spelling"
         ));

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use outbox::operator::{RouteStats, Stats, Subscriber};
+use outbox::operator::{RouteStats, ServiceRole, Stats, Subscriber};
 use serde_json::json;
 
 use super::topics;
@@ -64,12 +64,30 @@ pub(crate) async fn subscribers(database: &Database, args: &Subscribers) -> Resu
     print(&table(&["SUBSCRIBER", "WAITING", "SERVED"], rows))
 }
 
-/// Whether a subscriber that is not listed still has messages, which means that an unsubscribe was interrupted.
+/// Whether `wanted` names this queue, exactly or as in `orders.*@mailer`.
+fn names(wanted: &str, queue: &str) -> bool {
+    match (wanted.split_once("*@"), queue.split_once('@')) {
+        (Some((prefix, name)), Some((topic, subscriber))) => {
+            topic.starts_with(prefix) && name == subscriber
+        }
+        _ => wanted == queue,
+    }
+}
+
+/// Whether a subscriber that is not listed still has messages or a service. That is so for an unnamed handler that is alone on its topic,
+/// and after an interrupted unsubscribe.
 async fn has_left(database: &Database, args: &Unsubscribe) -> Result<bool, Failure> {
     let place = match args.all {
         true => format!("{}@", args.subscriber),
         false => args.subscriber.clone(),
     };
+    let services = database.outbox.services(&database.handle).await?;
+    let mut entries = services
+        .iter()
+        .filter(|entry| entry.role == ServiceRole::Deliver);
+    if !args.all && entries.any(|entry| names(&place, &entry.queue())) {
+        return Ok(true);
+    }
     let stats = topics::stats(database).await?;
     let mut routes = stats.routes.iter().filter(|route| route.topic == place);
     Ok(place.contains('@') && routes.any(|route| args.to.is_some() || route.pending() > 0))
@@ -79,7 +97,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     let subscribers = listed(database).await?;
     let of_topic = |subscriber: &&Subscriber| match args.all {
         true => subscriber.topic == args.subscriber,
-        false => subscriber.place == args.subscriber,
+        false => names(&args.subscriber, &subscriber.place),
     };
     let subscriber = word(&args.subscriber);
     if !subscribers.iter().any(|listed| of_topic(&listed)) && !has_left(database, args).await? {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use outbox::{
+    __private::ReadyMade,
     Relay,
     relay::{HasState, RelayBuilder},
     sink::{Forward, Forwards, Sink as _},
@@ -33,10 +34,17 @@ pub(crate) struct Served {
     /// Whether to send one message of a key at a time, because the configuration says so or the messages were published as ordered.
     pub(crate) is_ordered: bool,
     has_tenants: bool,
+    /// The subscribers whose messages are left to other services.
+    left: BTreeSet<String>,
 }
 
-/// Adds the topics and versions of a plan.
+/// Adds the topics and versions of a plan, and removes those that it leaves to other services.
 pub(crate) fn extend(topics: &mut Topics, plan: &Plan<'_>) {
+    for taken in &plan.taken {
+        if !plan.forwards.contains_key(&taken.topic) {
+            topics.remove(&taken.topic);
+        }
+    }
     for (topic, forward) in &plan.forwards {
         if !forward.is_named {
             // A prefix matches many topics, and a missing destination for one of them must not stop the others.
@@ -48,6 +56,10 @@ pub(crate) fn extend(topics: &mut Topics, plan: &Plan<'_>) {
         served.versions.extend(&forward.versions);
         served.is_ordered |= forward.is_ordered;
         served.has_tenants |= forward.has_tenants;
+        served.left = plan
+            .left_of(topic)
+            .map(|taken| taken.subscriber.clone())
+            .collect();
     }
 }
 
@@ -61,35 +73,36 @@ pub(crate) fn builder(
     let mut forwards = Forwards::new();
     for (topic, served) in topics {
         let target = config.patterns.target(topic);
-        for output in target.iter().flat_map(|target| &target.outputs) {
+        let outputs = target.iter().flat_map(|target| &target.outputs);
+        for output in outputs.filter(|output| !served.left.contains(output.name())) {
             let forward = output.apply(served.forward(topic, output.is_limited()));
             forwards = forwards.forward(forward, output.to.clone())?;
         }
     }
-    let mut builder = configured(database, config, forwards, is_running);
+    let ready_made = ReadyMade {
+        patterns: config.pattern_entries(),
+        has_samples: false,
+        is_running,
+    };
+    let mut builder = ready_made.apply(configured(database, config, forwards));
     for (topic, served) in topics {
         if served.has_tenants {
             builder = builder.tenants(topic);
-        }
-        if config.patterns.target(topic).is_some_and(|it| it.is_shared) {
-            builder = builder.shared_topic(topic);
         }
     }
     Ok(builder)
 }
 
-/// Checks the settings and the privileges while there is no topic to forward. Uses a sample topic for each entry.
-pub(crate) async fn check_without_topics(
-    database: &Database,
-    config: &Config,
-) -> Result<(), Failure> {
+/// A builder for a start without any topic to forward, with a sample topic for each entry. Building it checks the settings and the
+/// privileges, and stores the patterns. The relay is not meant to run.
+pub(crate) fn without_topics(database: &Database, config: &Config) -> Result<Builder, Failure> {
     let mut forwards = Forwards::new();
     for (number, target) in config.patterns.targets().enumerate() {
         let topic = format!("outbox.sample-{number}");
         let served = Served {
             versions: [1].into(),
             is_ordered: target.is_ordered == Some(true),
-            has_tenants: false,
+            ..Served::default()
         };
         for output in &target.outputs {
             output.to.trust(&topic);
@@ -99,10 +112,12 @@ pub(crate) async fn check_without_topics(
             )?;
         }
     }
-    configured(database, config, forwards, false)
-        .check()
-        .await
-        .map_err(refusal)
+    let ready_made = ReadyMade {
+        patterns: config.pattern_entries(),
+        has_samples: true,
+        is_running: false,
+    };
+    Ok(ready_made.apply(configured(database, config, forwards)))
 }
 
 /// Refuses a Redis that would lose the messages of any topic. The library checks only the topics that are known, and a pattern has none
@@ -137,17 +152,14 @@ pub(crate) fn refusal(error: outbox::Error) -> Failure {
     })
 }
 
-fn configured(
-    database: &Database,
-    config: &Config,
-    forwards: Forwards<Destination>,
-    is_running: bool,
-) -> Builder {
-    let builder = Relay::forwarding(&database.handle, forwards)
+fn configured(database: &Database, config: &Config, forwards: Forwards<Destination>) -> Builder {
+    let builder = Relay::forwarding(&config.service.name, &database.handle, forwards)
         .outbox(&database.outbox)
-        .name(config.identity.name())
         .schedule(config.schedules.schedule.clone());
-    let builder = config.identity.for_library(is_running).apply(builder);
+    let shared = config.service.shares_with.iter();
+    let builder = shared.fold(builder, |builder, (service, topics)| {
+        builder.shares_with(service, topics)
+    });
     let builder = config
         .expiries
         .iter()

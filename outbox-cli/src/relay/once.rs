@@ -35,7 +35,6 @@ pub(super) async fn run(
     }
     let scan = Scan::of(database, &config.patterns).await?;
     let plan = plan(config, &scan);
-    plan.refuse_taken(database, config).await?;
     assemble::check_persistence(config).await?;
     for taken in &plan.taken {
         tracing::warn!("{taken}");
@@ -43,7 +42,8 @@ pub(super) async fn run(
     let mut topics = Topics::new();
     assemble::extend(&mut topics, &plan);
     if topics.is_empty() {
-        assemble::check_without_topics(database, config).await?;
+        let samples = assemble::without_topics(database, config)?;
+        drop(samples.build().await.map_err(assemble::refusal)?);
         return report(Counts::default(), &[], is_strict);
     }
     let builder = assemble::builder(database, config, &topics, false)?.error_text(status.hider());
@@ -62,7 +62,7 @@ pub(super) async fn run(
             routes.retain(|route| {
                 let (topic, subscriber) = split_queue(&route.topic);
                 let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
-                is_ours && !route.paused
+                is_ours && !route.paused && !plan.left_of(topic).any(|taken| route.topic == format!("{topic}@{}", taken.subscriber))
             });
             return report(counts, &routes, is_strict);
         }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outbox::{
-    __private::is_registered,
-    operator::{LiveRelay, Stats},
+    __private::left_to,
+    operator::{ServiceEntry, Stats},
     source::UNROUTED,
 };
 
@@ -20,6 +20,7 @@ pub(crate) struct Scan {
     /// Topics that match a prefix entry, but that a source of any service receives into these tables. They are not forwarded, because
     /// that could send their messages back to where they came from.
     pub(crate) received: BTreeSet<String>,
+    pub(crate) services: Vec<ServiceEntry>,
 }
 
 impl Scan {
@@ -36,36 +37,26 @@ impl Scan {
                 topic != UNROUTED && matches!(patterns.of(topic), Found::Prefix(..))
             });
         }
-        Ok(Self { stats, received })
+        let services = database.outbox.services(&database.handle).await?;
+        Ok(Self {
+            stats,
+            received,
+            services,
+        })
     }
 }
 
-/// The topics to forward, and the matching topics that are left to another relay.
+/// The topics to forward, and the matching queues that are left to other services.
 pub(crate) struct Plan<'c> {
     /// Keyed by topic.
     pub(crate) forwards: BTreeMap<String, Forward<'c>>,
-    pub(crate) taken: Vec<Taken>,
+    pub(crate) taken: BTreeSet<Taken>,
 }
 
 impl Plan<'_> {
-    /// Fails if a prefix matches another relay's topic, because it would take the topic whenever that relay is down. A relay whose
-    /// replica is still in the register, as after a crash or during a deploy, starts and leaves the topic alone.
-    pub(crate) async fn refuse_taken(
-        &self,
-        database: &Database,
-        config: &Config,
-    ) -> Result<(), Failure> {
-        let Some(taken) = self.taken.first() else {
-            return Ok(());
-        };
-        match is_registered(&database.outbox, &database.handle, |relay| {
-            config.identity.is_replica(relay)
-        })
-        .await?
-        {
-            true => Ok(()),
-            false => Err(Failure::Usage(taken.to_string())),
-        }
+    /// The queues of a topic that are left to other services.
+    pub(crate) fn left_of(&self, topic: &str) -> impl Iterator<Item = &Taken> {
+        self.taken.iter().filter(move |taken| taken.topic == topic)
     }
 }
 
@@ -81,14 +72,13 @@ pub(crate) struct Forward<'c> {
     pub(crate) has_tenants: bool,
 }
 
-/// A topic that matches a prefix entry, but that another relay already delivers.
+/// A queue that matches a pattern, but that another service delivers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Taken {
     pub(crate) topic: String,
-    /// The entry's prefix, without the `*`.
-    pub(crate) pattern: String,
-    /// The other relay.
-    pub(crate) relay: String,
+    pub(crate) subscriber: String,
+    pattern: String,
+    pub(crate) service: String,
 }
 
 impl std::fmt::Display for Taken {
@@ -96,28 +86,31 @@ impl std::fmt::Display for Taken {
         let Self {
             topic,
             pattern,
-            relay,
+            service,
+            ..
         } = self;
         write!(
             f,
-            "\"{pattern}*\" matches the topic {topic}, which relay {relay} already delivers; add \"{topic}\" = false to [forward], \
-             or, if both need every message, give the topic an entry with a `subscriber`; if that relay runs another version of this \
-             file, keep its `name` in [relay] or, if it has none, leave either [forward] or one destination unchanged"
+            "\"{pattern}\" matches the topic {topic}, but leaves it to the service {service:?}, which already delivers it; add \
+             \"{topic}\" = false to [forward], or, if both need every message, give the topic an entry with a `subscriber` of its own"
         )
     }
 }
 
-/// Builds the plan. A topic that a relay other than a replica delivers is left to that relay, unless one of them shares it, or
-/// the configuration names the topic exactly. The library checks the named topics. Relays that serve different subscribers of a topic do not conflict.
+/// Builds the plan. A pattern leaves a queue to another service that has it, unless one of them shares it. The library checks the topics
+/// that the configuration names exactly, and a pattern at its first start.
 pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
     let patterns = &config.patterns;
     let scheduled = &config.schedules.topics;
-    let Scan { stats, received } = scan;
+    let Scan {
+        stats,
+        received,
+        services,
+    } = scan;
     let others = stats
         .relays
         .iter()
-        .filter(|relay| !config.identity.is_replica(relay));
-    let others: Vec<&LiveRelay> = others.collect();
+        .filter(|relay| !relay.is_named(&config.service.name));
     // After the fan-out, a topic may have only subscribers' copies.
     let found = stats.routes.iter().filter_map(|route| {
         let (topic, subscriber) = split_queue(&route.topic);
@@ -125,7 +118,7 @@ pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
         is_ours.then_some((topic, route.version, route.ordered, route.tenants))
     });
     // A topic whose relay keeps up has no rows.
-    let served = others.iter().flat_map(|relay| &relay.routes);
+    let served = others.flat_map(|relay| &relay.routes);
     let served = served.map(|(queue, version)| (split_queue(queue).0, *version, false, false));
     // A message that is published by plain SQL without a version has version 1.
     let named = patterns
@@ -134,7 +127,7 @@ pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
         .map(|topic| (topic, 1, false, false));
     let mut plan = Plan {
         forwards: BTreeMap::<_, Forward<'c>>::new(),
-        taken: Vec::new(),
+        taken: BTreeSet::new(),
     };
     let routes = named
         .chain(found)
@@ -145,19 +138,20 @@ pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
             Found::Exact(line) => (line, true),
             Found::Prefix(_, line) if scheduled.contains(topic) => (line, true),
             Found::Prefix(..) if topic == UNROUTED || received.contains(topic) => continue,
-            Found::Prefix(pattern, line) => {
-                let delivers = |relay: &&&LiveRelay| {
-                    let mut queues = relay.routes.iter().map(|(queue, _)| split_queue(queue));
-                    let mut endpoints = relay.endpoints.iter().filter(|it| it.topic == topic);
-                    queues.any(|(of, subscriber)| of == topic && line.serves(subscriber))
-                        && !(line.is_shared || endpoints.any(|it| it.is_shared == Some(true)))
-                };
-                if let Some(relay) = others.iter().find(delivers) {
-                    plan.taken.push(Taken {
+            Found::Prefix(prefix, line) => {
+                let pattern = format!("{prefix}*");
+                let taken = Vec::from_iter(line.outputs.iter().filter_map(|output| {
+                    Some(Taken {
+                        service: left_to(&pattern, &config.entry(topic, output), services)?
+                            .to_owned(),
                         topic: topic.to_owned(),
-                        pattern: pattern.to_owned(),
-                        relay: relay.id.to_string(),
-                    });
+                        subscriber: output.name().to_owned(),
+                        pattern: pattern.clone(),
+                    })
+                }));
+                let is_left = taken.len() == line.outputs.len();
+                plan.taken.extend(taken);
+                if is_left {
                     continue;
                 }
                 (line, false)
@@ -178,14 +172,30 @@ pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
         forward.has_tenants |= has_tenants;
         forward.versions.insert(version);
     }
-    // A topic appears once for each of its versions.
-    plan.taken.sort();
-    plan.taken.dedup();
     plan
 }
 
-/// Describes the subscribers of forwarded topics whose copies no relay delivers. An edit of a list of destinations leaves them behind.
-pub(crate) fn abandoned(config: &Config, stats: &Stats) -> BTreeSet<String> {
+/// Describes what an edit of the file has left behind: the subscribers of forwarded topics whose copies no relay delivers, and the stored
+/// patterns that the file no longer has.
+pub(crate) fn abandoned(
+    config: &Config,
+    Scan {
+        stats, services, ..
+    }: &Scan,
+) -> BTreeSet<String> {
+    let current = BTreeSet::from_iter(config.pattern_entries().iter().map(ServiceEntry::queue));
+    let stored = services
+        .iter()
+        .filter(|entry| entry.service == config.service.name && entry.topic.ends_with('*'));
+    let patterns = stored.filter(|entry| !current.contains(&entry.queue())).map(|entry| {
+        format!(
+            "new topics still get the subscriber {}, which this file no longer has; to end that, run `{OUTBOX} services --forget {} {}`, \
+             and restart this relay",
+            entry.queue(),
+            word(&entry.service),
+            word(&entry.topic)
+        )
+    });
     let queues = stats.routes.iter().filter(|route| route.unrouted);
     let described = queues.filter_map(|route| {
         let (topic, subscriber) = route.topic.split_once('@')?;
@@ -197,5 +207,5 @@ pub(crate) fn abandoned(config: &Config, stats: &Stats) -> BTreeSet<String> {
             )
         })
     });
-    described.collect()
+    described.chain(patterns).collect()
 }

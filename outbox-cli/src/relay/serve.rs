@@ -8,14 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{operator::Stats, relay::RelayHandle, source::UNROUTED};
+use outbox::{relay::RelayHandle, source::UNROUTED};
 use tokio::task::JoinSet;
 
 use super::{
     assemble::{self, Served, Topics},
     config::Config,
     patterns::Found,
-    plan::{Plan, Scan, abandoned, plan},
+    plan::{Plan, Scan, Taken, abandoned, plan},
     status::Status,
 };
 use crate::{database::Database, failure::Failure};
@@ -34,8 +34,8 @@ pub(crate) struct Server<'c> {
     current: Option<(RelayHandle, Topics)>,
     /// Replaced relays that are still shutting down.
     ending: JoinSet<()>,
-    /// Topics that another relay delivers. They stay excluded even while that relay is absent, such as during a deploy.
-    left: BTreeSet<String>,
+    /// The queues that were left to other services. Each is logged once.
+    left: BTreeSet<Taken>,
     /// Topics that match a prefix, but that a source receives.
     received: BTreeSet<String>,
     /// Topics that match no entry and that no relay delivers. Each is logged once.
@@ -59,14 +59,13 @@ impl<'c> Server<'c> {
         }
     }
 
-    /// Starts forwarding the topics that are in the table. A conflict with another relay is an error here, but is only reported once
-    /// the relay is running.
+    /// Stores the patterns, and starts forwarding the topics that are in the table.
     pub(crate) async fn start(&mut self) -> Result<(), Failure> {
         let plan = self.scan().await?;
-        plan.refuse_taken(self.database, self.config).await?;
         assemble::check_persistence(self.config).await?;
         if plan.forwards.is_empty() {
-            assemble::check_without_topics(self.database, self.config).await?;
+            let samples = assemble::without_topics(self.database, self.config)?;
+            drop(samples.build().await.map_err(assemble::refusal)?);
         }
         self.follow(&plan, false).await
     }
@@ -112,8 +111,9 @@ impl<'c> Server<'c> {
     }
 
     /// Warns once for each topic that has pending messages and no relay to deliver them, because its name may be misspelled.
-    fn warn_of_left(&mut self, stats: &Stats) {
-        let abandoned = abandoned(self.config, stats);
+    fn warn_of_left(&mut self, scan: &Scan) {
+        let stats = &scan.stats;
+        let abandoned = abandoned(self.config, scan);
         for warning in abandoned.difference(&self.abandoned) {
             tracing::warn!("{warning}");
         }
@@ -140,19 +140,15 @@ impl<'c> Server<'c> {
         let scan = Scan::of(self.database, &self.config.patterns).await;
         self.status.scanned(scan.is_ok());
         let scan = scan?;
-        self.warn_of_left(&scan.stats);
-        self.status.compare(&scan.stats.relays);
+        self.warn_of_left(&scan);
         for topic in scan.received.difference(&self.received) {
             tracing::info!(
                 topic,
                 "a `*` pattern does not forward a received topic; to forward the topic, name it in [forward]"
             );
         }
-        let mut plan = plan(self.config, &scan);
+        let plan = plan(self.config, &scan);
         self.received = scan.received;
-        let left = &self.left;
-        plan.forwards
-            .retain(|topic, forward| forward.is_named || !left.contains(topic));
         Ok(plan)
     }
 
@@ -160,13 +156,12 @@ impl<'c> Server<'c> {
     /// rows, because they may get more.
     async fn follow(&mut self, plan: &Plan<'c>, is_running: bool) -> Result<(), Failure> {
         for taken in &plan.taken {
-            if self.left.insert(taken.topic.clone()) {
+            if self.left.insert(taken.clone()) {
                 tracing::warn!("{taken}");
             }
         }
         let before = self.current.as_ref().map(|(_, topics)| topics);
         let mut topics = before.cloned().unwrap_or_default();
-        topics.retain(|topic, _| !self.left.contains(topic) || plan.forwards.contains_key(topic));
         topics.retain(|topic, _| !self.received.contains(topic));
         assemble::extend(&mut topics, plan);
         if topics.is_empty() {

@@ -10,7 +10,7 @@ use std::{
 
 use axum::{Json, Router, http::StatusCode, response::IntoResponse, routing::get};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use outbox::{__private::overlap, Relay, operator::LiveRelay, relay::Health, sink::Forwards};
+use outbox::{Relay, relay::Health, sink::Forwards};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -27,8 +27,6 @@ pub(crate) struct Status {
     relay: Mutex<Option<Relay<Forwards<Destination>>>>,
     /// The error of the last scan for new topics, and the time when scans began to fail.
     looking: Mutex<Option<(String, SystemTime)>>,
-    /// The description of a topic that another service delivers too, and the time when that began.
-    overlap: Mutex<Option<(String, SystemTime)>>,
     /// Whether the database answered the last scan.
     has_scanned: AtomicBool,
     is_stopping: AtomicBool,
@@ -45,7 +43,6 @@ impl Status {
             secrets,
             relay: Mutex::default(),
             looking: Mutex::default(),
-            overlap: Mutex::default(),
             has_scanned: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
         })
@@ -76,16 +73,6 @@ impl Status {
         let why = result.err().map(|failure| failure.text().to_owned());
         if let Some(why) = note(&self.looking, why) {
             tracing::warn!("looking for new topics failed, retrying: {why}");
-        }
-    }
-
-    /// Records whether one of these relays takes a part of the messages. This relay keeps its topics, or the other one would get all.
-    pub(crate) fn compare(&self, relays: &[LiveRelay]) {
-        let why = locked(&self.relay)
-            .as_ref()
-            .and_then(|own| overlap(own, relays));
-        if let Some(why) = note(&self.overlap, why) {
-            tracing::warn!("{why}");
         }
     }
 
@@ -138,9 +125,6 @@ impl Status {
         };
         if let Some((why, since)) = &*locked(&self.looking) {
             troubles.push(self.trouble("looking for new topics", why, *since));
-        }
-        if let Some((why, since)) = &*locked(&self.overlap) {
-            troubles.push(self.trouble("keeping its topics to this service", why, *since));
         }
         let status = if troubles.is_empty() {
             "live"

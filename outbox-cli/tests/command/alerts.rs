@@ -224,7 +224,7 @@ async fn a_backlog_raises_an_alert(db: Db) {
 async fn a_failing_handler_raises_an_alert(db: Db) {
     db.publish(&Task::named("hopeless")).await;
     let recorder = Recorder::new(|_| async { Err(HandlerError::retry("no such column")) });
-    let relay = each!(db, pool => outbox::Relay::builder(pool, &TASKS)).state(recorder);
+    let relay = each!(db, pool => outbox::Relay::builder("lab", pool, &TASKS)).state(recorder);
     let kit = Kit::new(relay.outbox(&db.outbox()).build().await.expect("starts"));
     let other = relay!(db, OTHER_TASKS, Recorder::succeeding()).spawn();
     at_work(&db).await;

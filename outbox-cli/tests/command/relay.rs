@@ -50,7 +50,19 @@ pub(crate) struct Running {
 /// The topic and payload of each request that a web server received.
 pub(crate) type Received = Arc<Mutex<Vec<(String, String)>>>;
 
+/// Writes a relay's file. Its service is `forwarder`, unless the text names another.
 pub(crate) fn config(text: &str) -> tempfile::NamedTempFile {
+    const NAME: &str = "name = 'forwarder'\n";
+    match text.split_once("[relay]\n") {
+        Some((_, rest)) if rest.lines().any(|line| line.trim().starts_with("name = ")) => {
+            file(text)
+        }
+        Some((before, rest)) => file(&format!("{before}[relay]\n{NAME}{rest}")),
+        None => file(&format!("{text}\n[relay]\n{NAME}")),
+    }
+}
+
+pub(crate) fn file(text: &str) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(text.as_bytes()).expect("writes");
     file
@@ -117,10 +129,6 @@ impl Running {
 
     pub(crate) fn terminate(&self) {
         signal("-TERM", self.process.id().expect("it runs").into());
-    }
-
-    pub(crate) async fn kill(mut self) {
-        self.process.kill().await.expect("ends");
     }
 
     /// Waits for the relay to exit with this code, and returns its log.
@@ -221,9 +229,14 @@ async fn a_topic_of_another_relay_is_left_to_it(db: Db) {
 
     let handles = relay!(db, TASKS, recorder).spawn();
     eventually(LONG, relays, |relays| *relays == 1).await;
-    let mut refused = Running::start(&db, &text);
-    let log = refused.ended(2).await;
-    assert!(log.contains("\"lab.task\" = false"), "{log}");
+    let restarted = Running::start(&db, &text);
+    eventually(
+        LONG,
+        || restarted.page("/ready"),
+        |page| page.contains("true"),
+    )
+    .await;
+    assert!(restarted.stop().await.contains("\"lab.task\" = false"));
     handles.shutdown().await.expect("stops");
 }
 

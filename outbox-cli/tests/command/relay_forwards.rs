@@ -100,22 +100,14 @@ async fn an_edited_file_runs_next_to_its_predecessor(db: Db) {
     relays(&db, 1).await;
 
     // An unrelated relay must not take a share of the messages, but may subscribe.
-    let unrelated = |to: &str| format!("[forward]\n'lab.*' = {to}\n{second}");
+    let unrelated = |to: &str| format!("name = 'other'\n[forward]\n'lab.*' = {to}\n{second}");
     let log = Running::start(&db, &unrelated("'http.added'"))
         .ended(2)
         .await;
-    assert!(log.contains("already delivers"), "{log}");
-    dry_run(&db, &unrelated("['http.added']")).await.ok();
-    // The same name for another address does not make a replica, but the same rules do.
-    let elsewhere = |rule: &str| {
-        format!(
-            "[forward]\n'{rule}' = 'http.hooks'\n{}",
-            second.replace("added", "hooks")
-        )
-    };
-    let log = Running::start(&db, &elsewhere("l*")).ended(2).await;
-    assert!(log.contains("already delivers"), "{log}");
-    dry_run(&db, &elsewhere("lab.*")).await.ok();
+    assert!(log.contains("\"forwarder\" delivers"), "{log}");
+    dry_run(&db, &format!("[relay]\n{}", unrelated("['http.added']")))
+        .await
+        .ok();
 
     let both = "[{ to = 'http.hooks', subscriber = false }, 'http.added']";
     let new = Running::start(

@@ -144,7 +144,8 @@ impl Topic<'_> {
                     what,
                 );
                 findings.push(finding.affects(service).advise(format!(
-                    "Give `{}` a subscriber name of its own.",
+                    "If both need every message, give `{}` a subscriber name of its own. If it moves from {service} to this build, keep its \
+                     name, call `shares_with` on the relay's builder, and allow this finding until {service} has given it up.",
                     entry.name
                 )));
             }

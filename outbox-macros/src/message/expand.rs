@@ -59,10 +59,11 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
     // A view shares its topic and version with another type, which owns the schema file.
     let test = test.filter(|_| message.role != Some(Role::Reader));
     let role = role::items(message);
-    let is_variant = message
-        .event
-        .as_ref()
-        .map(|_| quote_spanned!(span=> const OUTBOX_IS_VARIANT: #private::bool = true;));
+    let event = message.event.as_ref().filter(|_| sound).map(|event| {
+        quote_spanned! {span=>
+            const OUTBOX_EVENT: #private::Option<fn() -> #private::Types> = #private::Some(#private::Types::of::<#event>);
+        }
+    });
     let is_read_elsewhere = message
         .is_read_elsewhere
         .then(|| quote_spanned!(span=> const OUTBOX_IS_READ_ELSEWHERE: #private::bool = true;));
@@ -101,7 +102,7 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
             #announces
             #role
             #is_read_elsewhere
-            #is_variant
+            #event
             #tenant
 
             fn key(#this: &Self) -> #private::Option<#private::Cow<'_, #private::str>> {

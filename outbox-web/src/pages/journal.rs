@@ -173,6 +173,7 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
         "resume" => "resumed",
         "pass-over" if entry.message.is_some() => "skipped",
         "pass-over" => "unblocked a key, affecting",
+        "forget service" => "forgot a service on",
         "ungroup" => "removed the order group of",
         "unorder" => "removed the ordering of",
         "unsubscribe" => "ended a subscription, affecting",

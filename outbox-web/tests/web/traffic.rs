@@ -63,7 +63,7 @@ async fn a_wrong_password_a_blocked_key_and_a_slow_handler_are_named() {
         Err(HandlerError::dead_letter("the account is closed"))
     });
     let relays = [
-        relay!(db, REPORTS, (); name("<b>"), build_id("<i>\u{202e}")).spawn(),
+        relay!(db, REPORTS, (), "<b>"; build_id("<i>\u{202e}")).spawn(),
         relay!(db, UNTYPED, broker.state()).spawn(),
         relay!(db, ACCOUNTS, refuses).spawn(),
     ];

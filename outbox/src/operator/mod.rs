@@ -31,6 +31,7 @@ mod received;
 mod replay;
 pub(crate) mod retention;
 mod search;
+mod services;
 mod standstill;
 pub(crate) mod stats;
 pub(crate) mod story;
@@ -66,7 +67,7 @@ pub use crate::{
     lifecycle::MessageState,
     store::{
         Contents, DeadLetter, DeadReason, Discarded, Endpoint, EndpointRole, Failure, Inspected,
-        JournalEntry, LiveRelay, Migrated, Paused, Role, RunningBuild, ServedVersion, SourceStats,
-        StoredVersion, TABLE_FORMAT, TableChange, Unavailable, Unrouted,
+        JournalEntry, LiveRelay, Migrated, Paused, Role, RunningBuild, ServedVersion, ServiceEntry,
+        ServiceRole, SourceStats, StoredVersion, TABLE_FORMAT, TableChange, Unavailable, Unrouted,
     },
 };

@@ -3,9 +3,9 @@
 use crate::{
     Error, Outbox,
     error::Context as _,
-    operator::journal::told,
+    operator::{journal::told, services::Subscriptions},
     row::route::Queue,
-    store::{self, ALL, DatabasePool, Entry},
+    store::{self, ALL, Admin, DatabasePool, Entry},
 };
 
 const PAUSING: &str = "pausing a topic";
@@ -19,7 +19,8 @@ impl Outbox {
     /// already paused.
     ///
     /// You can pause a topic that has no messages. Pausing a topic pauses all its subscribers, including those that subscribe
-    /// later. To pause only one, pass a name such as `orders.placed@mailer`.
+    /// later. To pause only one, pass a name such as `orders.placed@mailer`. `orders.*@mailer` pauses that subscriber on each topic that
+    /// it has now and that matches the pattern.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -31,7 +32,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
+    /// [`Error::is_config`] if the topic name is invalid or a pattern matches nothing,
+    /// [`Error::is_connection`] if the database is unreachable, and
     /// [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn pause(
         &self,
@@ -39,14 +41,19 @@ impl Outbox {
         topic: &str,
         reason: Option<&str>,
     ) -> Result<bool, Error> {
-        Error::check_topic_or_subscriber(topic)?;
-        let mut entry = self.pausing(reason);
-        entry.topic = Some(topic.to_owned());
         let store = store::reach(self.prepared(), pool)?;
-        let queue = Queue::parse(topic);
-        let reason = entry.reason.as_deref();
-        let paused = store.admin().pause(queue, reason, &entry).await;
-        paused.context(PAUSING)
+        let mut has_paused = false;
+        for queue in queues(store.admin(), topic).await? {
+            let mut entry = self.pausing(reason);
+            entry.topic = Some(queue.clone());
+            let reason = entry.reason.as_deref();
+            let paused = store
+                .admin()
+                .pause(Queue::parse(&queue), reason, &entry)
+                .await;
+            has_paused |= paused.context(PAUSING)?;
+        }
+        Ok(has_paused)
     }
 
     /// Resumes a paused topic. Relays continue within one poll interval, or immediately if they receive commit notifications.
@@ -74,12 +81,15 @@ impl Outbox {
     ///
     /// See [`pause`](Self::pause).
     pub async fn resume(&self, pool: &impl DatabasePool, topic: &str) -> Result<bool, Error> {
-        Error::check_topic_or_subscriber(topic)?;
-        let mut entry = self.entry("resume");
-        entry.topic = Some(topic.to_owned());
         let store = store::reach(self.prepared(), pool)?;
-        let resumed = store.admin().resume(Queue::parse(topic), &entry).await;
-        resumed.context(RESUMING)
+        let mut has_resumed = false;
+        for queue in queues(store.admin(), topic).await? {
+            let mut entry = self.entry("resume");
+            entry.topic = Some(queue.clone());
+            let resumed = store.admin().resume(Queue::parse(&queue), &entry).await;
+            has_resumed |= resumed.context(RESUMING)?;
+        }
+        Ok(has_resumed)
     }
 
     /// Pauses all topics, for example during a release.
@@ -142,4 +152,25 @@ impl Outbox {
         entry.reason = reason.map(told).or(entry.reason);
         entry
     }
+}
+
+/// The queues that a topic, a subscriber or a pattern stands for.
+async fn queues(admin: &Admin, text: &str) -> Result<Vec<String>, Error> {
+    let Some(subscriptions) = Subscriptions::parse(text)? else {
+        Error::check_topic_or_subscriber(text)?;
+        return Ok(vec![text.to_owned()]);
+    };
+    let listed = admin.subscribers().await.context("listing subscribers")?;
+    let name = &subscriptions.name;
+    let topics = subscriptions.topics(admin).await?.into_iter();
+    let queues = topics.map(|topic| {
+        // An unnamed handler that is alone claims the published messages.
+        let is_alone = name.is_empty() && listed.iter().all(|listed| listed.topic != topic);
+        if is_alone {
+            topic
+        } else {
+            format!("{topic}@{name}")
+        }
+    });
+    Ok(queues.collect())
 }

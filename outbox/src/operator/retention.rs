@@ -34,7 +34,7 @@ impl Retention {
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// const DAY: Duration = Duration::from_secs(86_400);
     /// let retention = Retention::new().delivered(DAY).dead(90 * DAY).discarded(365 * DAY);
-    /// let relay = Relay::builder(pool, router).retention(retention).build().await?;
+    /// let relay = Relay::builder("shop", pool, router).retention(retention).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -79,7 +79,7 @@ impl Retention {
     }
 
     /// Deletes ids from the [inbox](crate::inbox::Inbox) after this long. Default: 30 days. The services of one outbox share its inbox,
-    /// so the longest retention that any of them has set applies to all, even to one that has set none.
+    /// so the longest retention that any of them has applies to all. A service that has set none has the default.
     ///
     /// A message that arrives again after its id was deleted is handled again. Choose an age that is longer than your broker keeps
     /// messages, and note that some brokers keep them indefinitely.

@@ -56,9 +56,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The items that the command uses.
 pub(crate) mod private {
-    pub use super::builder::ready_made::ReadyMade;
+    pub use super::builder::{ready_made::ReadyMade, service::Service};
     #[cfg(feature = "_relay")]
-    pub use super::setup::overlap::{is_registered, overlap};
+    pub use super::setup::services::left_to;
 }
 
 #[cfg(feature = "testing")]

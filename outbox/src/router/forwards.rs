@@ -26,7 +26,7 @@ use crate::{
 /// let forwards = Forwards::new()
 ///     .topic("invoices.sent", [1], broker.clone())?
 ///     .topic("orders.placed", [1, 2], broker)?;
-/// let relay = Relay::forwarding(&pool, forwards).build().await?;
+/// let relay = Relay::forwarding("shop", &pool, forwards).build().await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -13,6 +13,7 @@ use self::{
 };
 use crate::{
     encode::Encoder,
+    event::EnumOf,
     event::Stored,
     handler::{Answering, AnyState, CallItem, Delivery, Policy, Started},
     sink::{Exit, Sink},
@@ -100,8 +101,9 @@ pub(crate) struct AnyEntry {
     pub(crate) info: HandlerInfo,
     pub(crate) policy: Policy,
     pub(crate) work: Work,
-    /// The crate of the handler's function. `None` for a forward.
-    pub(crate) crate_name: Option<&'static str>,
+    /// The path of the handler's function. `None` for a forward.
+    pub(crate) path: Option<&'static str>,
+    pub(crate) enum_of: Option<EnumOf>,
     /// The oldest version that the entry serves. The newest is in `info`.
     pub(crate) oldest: u32,
     /// The number of the state that the entry runs with.
@@ -175,7 +177,8 @@ impl AnyEntry {
             info,
             policy,
             work: Work::Many(Callee::Sink(exit)),
-            crate_name: None,
+            path: None,
+            enum_of: None,
             oldest: info.lineage.oldest(),
             module: 0,
             first_topic: info.topic,
@@ -197,7 +200,8 @@ impl AnyEntry {
             info,
             policy,
             work,
-            crate_name: None,
+            path: None,
+            enum_of: listed.types.enum_of(index),
             oldest: info.lineage.oldest(),
             module: 0,
             first_topic: listed.types.get(0).topic,
@@ -250,11 +254,11 @@ impl<S: 'static> Router<S> {
         for Entry(entry) in self.entries {
             match entry {
                 EntryKind::Own(info, policy, work, path) => {
-                    let crate_name = path.and_then(|path| path().split("::").next());
+                    let path = path.map(|path| path());
                     contents
                         .entries
                         .extend((0..info.types.count()).map(|index| AnyEntry {
-                            crate_name,
+                            path,
                             ..AnyEntry::of_message(info, index, *policy, *work)
                         }));
                 }

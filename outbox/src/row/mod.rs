@@ -6,6 +6,7 @@ pub(crate) mod fnv;
 pub(crate) mod headers;
 pub(crate) mod id;
 pub(crate) mod lane;
+pub(crate) mod pattern;
 pub(crate) mod postponed;
 pub(crate) mod route;
 pub(crate) mod topic;

@@ -40,7 +40,6 @@ pub struct Options {
     pub(super) bare_headers: bool,
     pub(super) require_id: bool,
     pub(super) tombstones: Tombstones,
-    pub(crate) shared_topics: bool,
     pub(crate) max_backlog: u64,
     pub(crate) max_stuck: u64,
     pub(crate) remember: Duration,
@@ -105,7 +104,6 @@ impl Options {
             bare_headers: true,
             require_id: true,
             tombstones: Tombstones::default(),
-            shared_topics: false,
             max_backlog: 10_000,
             max_stuck: 100_000,
             remember: Duration::from_secs(30 * 24 * 60 * 60),
@@ -154,13 +152,6 @@ impl Options {
     /// Sets what happens to records without a body. Default: [`Tombstones::DeadLetter`].
     pub fn tombstones(mut self, tombstones: Tombstones) -> Self {
         self.tombstones = tombstones;
-        self
-    }
-
-    /// Declares that other relays receive different records of the same topics into this outbox, and that any relay may handle them.
-    /// This is [`shared_topic`](crate::relay::RelayBuilder::shared_topic) for each topic of the source. Default: false.
-    pub fn shared_topics(mut self, shared_topics: bool) -> Self {
-        self.shared_topics = shared_topics;
         self
     }
 

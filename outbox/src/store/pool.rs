@@ -192,7 +192,7 @@ impl DatabasePool for DatabaseUrl {
 /// # async fn example(router: &'static outbox::Router) -> Result<(), outbox::Error> {
 /// let database = outbox::connect("postgres://app@127.0.0.1/shop")?;
 /// outbox::migrate(&database).await?;
-/// let relay = outbox::Relay::builder(&database, router).build().await?;
+/// let relay = outbox::Relay::builder("shop", &database, router).build().await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -224,7 +224,7 @@ pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
 /// let database = outbox::with_credentials(&outbox::connect(url)?, |login| async move {
 ///     Ok(Credentials::password(token_for(&login.host).await?).cleartext())
 /// });
-/// let relay = outbox::Relay::builder(&database, router).listener(url).build().await?;
+/// let relay = outbox::Relay::builder("shop", &database, router).listener(url).build().await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{
-    Access, Claims, DbTime, Earlier, Entry, Executor, FansOut, FirstInQueue, KeyQueue,
-    LaneOverview, Lanes, LeaseId, ListedClaims, LiveRelay, Recorded, Registration, ServedTopic,
-    ServerId, ServerStatus, Settles, Subscribed, Subscription, Unavailable, WatchedQueue,
+    Access, Claims, DbTime, Decide, Earlier, Entry, Executor, FansOut, FirstInQueue, KeyQueue,
+    LaneOverview, Lanes, LeaseId, ListedClaims, LiveRelay, Recorded, Registration, ServerId,
+    ServerStatus, Settles, Started, Subscribed, Subscription, Unavailable, WatchedQueue,
     retry::retry,
 };
 use crate::row::{lane::LaneKey, route::Queue};
@@ -85,9 +85,9 @@ pub(crate) trait Session:
         })
     }
 
-    async fn is_registered(&mut self, relay: Uuid) -> Result<bool, sqlx::Error> {
+    async fn is_registered(&mut self, relay: Uuid, since: DbTime) -> Result<bool, sqlx::Error> {
         let db = self.executor(Access::Read).await?;
-        db.has_relay(relay).await
+        db.has_relay(relay, since).await
     }
 
     async fn heartbeat(
@@ -117,10 +117,12 @@ pub(crate) trait Session:
         db.topics().await
     }
 
-    async fn record_topics(&mut self, topics: &[ServedTopic<'_>]) -> Result<(), sqlx::Error> {
+    /// Writes what `decide` returns, in one transaction that no other start overlaps.
+    async fn start(&mut self, decide: &Decide<'_>) -> Result<Started, sqlx::Error> {
         retry!(self.patience(), "register", async {
-            let db = self.executor(Access::Write).await?;
-            db.record_topics(topics).await
+            let mut db = self.executor(Access::Transaction).await?;
+            let result = db.start(decide).await;
+            db.end(result).await
         })
     }
 

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::atomic::AtomicBool};
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claims, OrderedClaim, Probe, Watermark, row::Columns};
+use super::{Claims, DbTime, OrderedClaim, Probe, Watermark, row::Columns};
 use crate::row::{lane::LaneKey, route::Route};
 
 /// The fan-out operations, which a relay performs for all subscribers of a topic.
@@ -33,11 +33,12 @@ pub(crate) trait FansOut: Claims {
 }
 
 /// The subscribers that the relay itself has registered for a topic. If one of them is gone, either an operator has removed it, or the
-/// tables have been restored. Only a restore also removes the relay's row in the register, and the fan-out then changes nothing.
+/// tables have been restored. Only a restore also removes the relay's row in the register or sets it back, and the fan-out then changes nothing.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSubscribers {
-    /// The relay whose row shows that a missing subscriber was removed on purpose. `None` while a restore may still be running.
-    pub(crate) relay: Option<Uuid>,
+    /// The relay whose row shows that a missing subscriber was removed on purpose, and the earliest time that this row can have. `None`
+    /// while a restore may still be running.
+    pub(crate) relay: Option<(Uuid, DbTime)>,
     /// The name of the unnamed handler is empty.
     pub(crate) names: Vec<&'static str>,
     /// Set by a fan-out that has found signs of a restore.

@@ -1,7 +1,7 @@
 //! Fails a test for what a relay only logs: a handler's panic, and messages that no relay serves.
 
 use super::Kit;
-use crate::{Error, publish::elsewhere::is_read_elsewhere, store::Unrouted};
+use crate::{Error, publish::elsewhere::is_read_elsewhere, row::pattern, store::Unrouted};
 
 impl<S: Send + Sync + 'static> Kit<S> {
     /// Treats the panic of a handler or a sink as a failed attempt, as a relay does, and counts it in
@@ -36,8 +36,22 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// # }
     /// ```
     #[must_use]
-    pub fn allow_unrouted(mut self) -> Self {
-        self.allows_unrouted = true;
+    pub fn allow_unrouted(self) -> Self {
+        self.read_elsewhere("*")
+    }
+
+    /// Like [`allow_unrouted`](Self::allow_unrouted), but only for a topic that another service reads, or for a pattern such as
+    /// `invoices.*`. Call it once for each.
+    ///
+    /// ```no_run
+    /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
+    /// outbox::testing::Kit::new(relay).read_elsewhere("invoices.*").settle().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn read_elsewhere(mut self, topics: impl Into<String>) -> Self {
+        self.unrouted.push(topics.into());
         self
     }
 
@@ -58,13 +72,18 @@ impl<S: Send + Sync + 'static> Kit<S> {
         let found = relay.unrouted().await?;
         let unexpected = found.iter().filter(|Unrouted { topic, version, .. }| {
             let topic = topic.split_once('@').map_or(&**topic, |(topic, _)| topic);
-            !self.allows_unrouted && !is_read_elsewhere(topic, *version)
+            let is_expected = self
+                .unrouted
+                .iter()
+                .any(|topics| pattern::matches(topics, topic));
+            !is_expected && !is_read_elsewhere(topic, *version)
         });
         let problems = Vec::from_iter(unexpected.map(ToString::to_string));
         if !problems.is_empty() {
             return Err(Error::config(format!(
                 "{}; list a handler or a forward for each in the kit's router, or add `read_elsewhere` to a message that another \
-                 program reads; if the test expects such messages, write `Kit::new(relay).allow_unrouted()`",
+                 program reads; if only this test leaves them to another service, write `Kit::new(relay).read_elsewhere(\"TOPIC\")`, \
+                 or `allow_unrouted()` for all topics",
                 problems.join("; ")
             )));
         }

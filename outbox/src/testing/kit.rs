@@ -32,7 +32,8 @@ pub struct Kit<S: 'static = ()> {
     pub(super) relay: Relay<S>,
     losses: Arc<Losses>,
     pub(super) allows_panics: bool,
-    pub(super) allows_unrouted: bool,
+    /// The topics and patterns whose messages may be left.
+    pub(super) unrouted: Vec<String>,
 }
 
 /// The maximum number of delivery rounds in [`Kit::settle`].
@@ -109,7 +110,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// use outbox::{Relay, testing::Kit};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let kit = Kit::new(Relay::builder(pool, router).jitter(0.0).build().await?);
+    /// let kit = Kit::new(Relay::builder("shop", pool, router).jitter(0.0).build().await?);
     /// kit.drain().await?;
     /// # Ok(())
     /// # }
@@ -119,7 +120,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
             relay,
             losses: Arc::default(),
             allows_panics: false,
-            allows_unrouted: false,
+            unrouted: Vec::new(),
         }
     }
 

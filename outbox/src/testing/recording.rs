@@ -145,7 +145,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let recording = Recording::new();
-    /// let kit = Kit::new(Relay::builder(pool, router).record_forwards(&recording).build().await?);
+    /// let kit = Kit::new(Relay::builder("shop", pool, router).record_forwards(&recording).build().await?);
     /// kit.settle().await?;
     /// assert_eq!(recording.messages::<PaymentSettled>()?, [PaymentSettled { cents: 1_999 }]);
     /// # Ok(())

@@ -58,7 +58,7 @@ async fn only_the_message_of_a_committed_transaction_is_delivered() -> Result<()
     }
 
     let seen = Seen::default();
-    Relay::builder(&database, &ROUTER)
+    Relay::builder("shop", &database, &ROUTER)
         .outbox(&outbox)
         .state(seen.clone())
         .build()

@@ -29,7 +29,7 @@ async fn main() {
                 "old" => &old::ROUTER,
                 _ => &new::ROUTER,
             };
-            let builder = each!(db, pool => Relay::builder(pool, router))
+            let builder = each!(db, pool => Relay::builder("lab", pool, router))
                 .state(book)
                 .outbox(&db.outbox())
                 .poll_interval(millis(20));

@@ -71,7 +71,7 @@ async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Re
     } else {
         &ALL
     };
-    let builder = each!(db, pool => Relay::builder(pool, router))
+    let builder = each!(db, pool => Relay::builder("lab", pool, router))
         .state(recorder)
         .outbox(&db.outbox())
         .poll_interval(settings.poll_interval)

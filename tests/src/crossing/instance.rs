@@ -62,7 +62,7 @@ impl Instance {
         } else {
             &SENDS_CHANGES
         };
-        let mut builder = Relay::builder(pool(&db), router)
+        let mut builder = Relay::builder("lab", pool(&db), router)
             .state(Service::new(&db, sink, source).0)
             .lease(LEASE)
             .store_timeout(SAFE_TIMEOUT)

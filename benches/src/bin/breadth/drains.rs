@@ -173,7 +173,7 @@ impl Backlog<'_> {
             }
             false => (db.clone(), None),
         };
-        let relay = each!(of_relay, pool => Relay::builder(pool, router))
+        let relay = each!(of_relay, pool => Relay::builder("bench", pool, router))
             .build()
             .await?;
         self.publish(&db, message).await;
@@ -227,7 +227,7 @@ impl Backlog<'_> {
     /// Delivers single messages on a fresh table, and again while a snapshot keeps the deleted rows of the whole backlog.
     async fn trickles(self) -> Result<[Cost; 2], Failure> {
         let db = fresh(self.database).await?;
-        let relay = each!(db, pool => Relay::builder(pool, &PLAIN))
+        let relay = each!(db, pool => Relay::builder("bench", pool, &PLAIN))
             .poll_interval(Duration::from_millis(20));
         let relay = relay.build().await?.spawn();
         let delivered = async |messages| {

@@ -161,7 +161,7 @@ async fn replica(url: &str, topics: Topics) -> Result<Value, Box<dyn Error>> {
         Box::pin(async { naming.await.map(drop) })
     });
     let pool = pool.connect_lazy(url)?;
-    let handling = |router| Relay::builder(&pool, router).listener(url).build();
+    let handling = |router| Relay::builder("bench", &pool, router).listener(url).build();
     let relay = match topics {
         Topics::One => handling(&ONE).await?.spawn(),
         Topics::Plain => handling(&PLAIN).await?.spawn(),
@@ -169,7 +169,7 @@ async fn replica(url: &str, topics: Topics) -> Result<Value, Box<dyn Error>> {
         Topics::Enum => handling(&ENUM).await?.spawn(),
         Topics::Mixed => handling(&MIXED).await?.spawn(),
         Topics::Mixed320 => {
-            let relay = Relay::forwarding(&pool, forwards()?).listener(url);
+            let relay = Relay::forwarding("bench", &pool, forwards()?).listener(url);
             relay.build().await?.spawn()
         }
     };

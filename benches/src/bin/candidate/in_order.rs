@@ -86,7 +86,7 @@ pub(crate) async fn run(job: &Job, accounts: Accounts) -> Result<Value, Box<dyn 
                     OrderChanged::new(STUCK, order)
                 })
                 .await?;
-                let counts = Relay::builder(&pool, &REFUSED)
+                let counts = Relay::builder("bench", &pool, &REFUSED)
                     .build()
                     .await?
                     .drain()

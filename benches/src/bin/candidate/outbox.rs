@@ -144,12 +144,12 @@ pub(crate) async fn run(job: &Job, settings: Settings) -> Result<Value, Box<dyn 
         Work::Send | Work::Replica => Err("this job needs a candidate of the fleet".into()),
         Work::Serve(seconds) => {
             let pool = orders::one_connection(&job.url).await?;
-            let relay = Relay::builder(&pool, &COUNTED).state(Arc::default());
+            let relay = Relay::builder("bench", &pool, &COUNTED).state(Arc::default());
             serve(relay.listener(&*job.url).build().await?, seconds).await
         }
         Work::Idle(seconds) => {
             let pool = orders::one_connection(&job.url).await?;
-            let relay = Relay::builder(&pool, &NEVER).listener(&*job.url);
+            let relay = Relay::builder("bench", &pool, &NEVER).listener(&*job.url);
             serve(relay.build().await?, seconds).await
         }
     }
@@ -181,7 +181,7 @@ pub(crate) async fn drain(
 ) -> Result<Value, Box<dyn Error>> {
     let pool = PgPool::connect(&job.url).await?;
     let handled = Arc::new(AtomicU64::new(0));
-    let mut relay = Relay::builder(&pool, router).state(Arc::clone(&handled));
+    let mut relay = Relay::builder("bench", &pool, router).state(Arc::clone(&handled));
     if let Some(window) = settings.window {
         relay = relay.prefetch(window);
     }
@@ -205,7 +205,7 @@ pub(crate) async fn rates<M: Publish + 'static>(
     new: fn(i64) -> M,
 ) -> Result<Value, Box<dyn Error>> {
     let pool = PgPool::connect(&job.url).await?;
-    let mut relay = Relay::builder(&pool, router);
+    let mut relay = Relay::builder("bench", &pool, router);
     if let Some(window) = settings.window {
         relay = relay.prefetch(window);
     }
@@ -240,7 +240,7 @@ async fn latency(job: &Job, messages: u64) -> Result<Value, Box<dyn Error>> {
         .connect(&job.url)
         .await?;
     let (starts, mut started) = mpsc::unbounded_channel();
-    let relay = Relay::builder(&pool, &TOLD)
+    let relay = Relay::builder("bench", &pool, &TOLD)
         .state(starts)
         .listener(&*job.url)
         .build()

@@ -215,8 +215,8 @@ async fn turn<B: Broker>(candidate: Candidate) -> Result<Cost, Failure> {
             cpu_time(&server),
         ]
     };
-    let ignoring = Relay::builder(pool, &IGNORED).build().await?;
-    let forwarding = Relay::builder(pool, B::router()).state(broker.sink()?);
+    let ignoring = Relay::builder("bench", pool, &IGNORED).build().await?;
+    let forwarding = Relay::builder("bench", pool, B::router()).state(broker.sink()?);
     let forwarding = forwarding.build().await?;
     let mut cost = None;
     // The first message opens the connections.

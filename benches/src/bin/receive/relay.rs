@@ -67,7 +67,10 @@ pub(crate) async fn run(
         source: NatsSource::new(options, client, STREAM, CONSUMER),
         tally: Arc::clone(tally),
     };
-    let relay = Relay::builder(pool, router).state(app).build().await?;
+    let relay = Relay::builder("bench", pool, router)
+        .state(app)
+        .build()
+        .await?;
     let work = async {
         let running = relay.spawn();
         tally.completed().await;

@@ -95,7 +95,7 @@ async fn messages_that_hang_the_receiver_do_not_hold_back_the_others() {
         forwards.topic(&topic, [1], http.clone())
     });
     let forwards = forwards.expect("valid topics");
-    let relay = each!(db, pool => Relay::forwarding(pool, forwards)).keep_delivered(true);
+    let relay = each!(db, pool => Relay::forwarding("lab", pool, forwards)).keep_delivered(true);
     let relay = relay.build().await.expect("starts").spawn();
     let postponed = "available_at >= created_at + 250";
     let is_retried = format!("state = 'processing' AND {postponed}");

@@ -24,8 +24,6 @@ pub(crate) struct Target<D = Destination> {
     pub(crate) outputs: Vec<Output<D>>,
     /// Whether to send one message of a key at a time, if the entry says so.
     pub(crate) is_ordered: Option<bool>,
-    /// Whether another service may take a part of the messages.
-    pub(crate) is_shared: bool,
 }
 
 /// One destination of an entry.
@@ -41,8 +39,6 @@ pub(crate) struct Output<D = Destination> {
 struct Options {
     to: String,
     ordered: Option<bool>,
-    #[serde(default)]
-    shared: bool,
     subscriber: Option<toml::Value>,
     timeout: Option<Time>,
     max_attempts: Option<u32>,
@@ -69,9 +65,9 @@ impl Endpoint for Destination {
 }
 
 impl<D> Output<D> {
-    /// Whether this destination gets the messages of a subscriber. The unnamed subscriber's name is empty.
-    pub(crate) fn serves(&self, subscriber: &str) -> bool {
-        self.subscriber.as_deref().unwrap_or_default() == subscriber
+    /// The subscriber's name, which is empty for the unnamed one.
+    pub(crate) fn name(&self) -> &str {
+        self.subscriber.as_deref().unwrap_or_default()
     }
 
     /// Whether a concurrency or a rate is set.
@@ -109,7 +105,9 @@ impl<D> Output<D> {
 impl Target {
     /// Whether one of the destinations gets the messages of this subscriber.
     pub(crate) fn serves(&self, subscriber: &str) -> bool {
-        self.outputs.iter().any(|output| output.serves(subscriber))
+        self.outputs
+            .iter()
+            .any(|output| output.name() == subscriber)
     }
 }
 
@@ -214,7 +212,6 @@ fn target<D: Endpoint>(
     }
     Ok(Target {
         is_ordered: outputs.iter().find_map(|output| output.options.ordered),
-        is_shared: outputs.iter().any(|output| output.options.shared),
         outputs,
     })
 }

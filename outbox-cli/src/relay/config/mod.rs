@@ -13,14 +13,19 @@ use std::{
     ops::Range,
 };
 
+use outbox::__private::Service;
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-pub(crate) use self::{forward::Target, relay::Listen, routes::read_routes, values::Time};
+pub(crate) use self::{
+    forward::{Output, Target},
+    relay::Listen,
+    routes::read_routes,
+    values::Time,
+};
 use self::{relay::Settings, schedule::Schedules};
 use super::{
     destination::{self, Destination},
-    identity::{Identity, fingerprint},
     patterns::Patterns,
     source::Sources,
     tls::ignored,
@@ -35,7 +40,7 @@ use crate::{
 
 /// The parsed configuration.
 pub(crate) struct Config {
-    pub(crate) identity: Identity,
+    pub(crate) service: Service,
     pub(crate) relay: Settings,
     pub(crate) destinations: BTreeMap<String, Destination>,
     pub(crate) patterns: Patterns<Target>,
@@ -69,7 +74,6 @@ impl Config {
         let mut receive = None;
         let mut destinations = BTreeMap::new();
         let mut schedules = None;
-        let mut fingerprints = Vec::new();
         for (key, value) in table.into_inner() {
             match key.get_ref().as_ref() {
                 "relay" => relay = Settings::deserialize(ValueDeserializer::from(value))?,
@@ -94,7 +98,6 @@ impl Config {
                             let what = format!("give the destination a name: [{kind}.NAME]");
                             return Err(Wrong::new(at, what));
                         }
-                        fingerprints.push(fingerprint(&name, &settings)?);
                         let opened = destination::open(kind, &name, settings).await?;
                         destinations.insert(name, opened);
                     }
@@ -103,7 +106,6 @@ impl Config {
             }
         }
         let forward = forward.ok_or_else(forward::missing)?;
-        fingerprints.push(fingerprint("forward", &forward)?);
         let (patterns, lines) = forward::parse(forward, &destinations, text)?;
         let schedules = match schedules {
             Some(tables) => schedule::parse(tables, &patterns)?,
@@ -132,7 +134,7 @@ impl Config {
             }
         }
         Ok(Self {
-            identity: Identity::new(relay.name.clone(), fingerprints),
+            service: relay.service()?,
             relay,
             destinations,
             patterns,

@@ -1,18 +1,23 @@
 //! The table `[relay]`: the settings of the relay as a whole.
 
-use std::num::NonZeroUsize;
+use std::{collections::BTreeMap, num::NonZeroUsize};
 
-use outbox::relay::Retention;
+use outbox::{__private::Service, relay::Retention};
 use serde::Deserialize;
 
-use super::values::{Backoff, Time};
+use super::{
+    Wrong,
+    values::{Backoff, Time},
+};
 use crate::relay::assemble::Builder;
 
 /// The table `[relay]`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Settings {
-    pub(crate) name: Option<String>,
+    name: Option<String>,
+    /// Other services, each with the topics and patterns of which it may take a part.
+    shares_with: BTreeMap<String, Vec<String>>,
     /// Where health and metrics are served.
     pub(crate) listen: Listen,
     /// Where to listen for commits; Postgres only.
@@ -40,6 +45,31 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    pub(super) fn service(&self) -> Result<Service, Wrong> {
+        let wrong = |what| Wrong { at: None, what };
+        let name = self.name.clone().ok_or_else(|| {
+            wrong(
+                "the service has no name; add `name = \"${SERVICE_NAME}\"` to the table [relay], with one name for all replicas of this \
+                 relay, and a different one for each other service on the outbox"
+                    .to_owned(),
+            )
+        })?;
+        let shared = self.shares_with.iter();
+        let shared = shared.flat_map(|(service, topics)| {
+            topics
+                .iter()
+                .map(|topics| (service.clone(), topics.clone()))
+        });
+        let service = Service {
+            name,
+            shares_with: shared.collect(),
+        };
+        service
+            .check()
+            .map_err(|error| wrong(format!("in [relay]: {error}")))?;
+        Ok(service)
+    }
+
     /// Passes the limits and timeouts on to the library, which checks their ranges.
     pub(crate) fn apply(&self, mut builder: Builder) -> Builder {
         if let Some(rows) = self.prefetch {

@@ -73,12 +73,12 @@ pub(super) async fn run(
     warnings.extend(check_brokers(config, &plan).await?);
     let mut topics = Topics::new();
     assemble::extend(&mut topics, &plan);
-    if topics.is_empty() {
-        assemble::check_without_topics(database, config).await?;
+    let builder = if topics.is_empty() {
+        assemble::without_topics(database, config)?
     } else {
-        let builder = assemble::builder(database, config, &topics, false)?;
-        builder.check().await.map_err(assemble::refusal)?;
-    }
+        assemble::builder(database, config, &topics, false)?
+    };
+    builder.check().await.map_err(assemble::refusal)?;
     report::print_tables(config, &scan, &plan)?;
     #[cfg(feature = "web")]
     if let Some(page) = &config.page {
@@ -86,9 +86,8 @@ pub(super) async fn run(
     }
     warnings.extend_from_slice(&config.sources.warnings);
     warnings.extend(report::unused(config, &scan.stats));
-    warnings.extend(abandoned(config, &scan.stats));
+    warnings.extend(abandoned(config, &scan));
     warnings.iter().for_each(|text| warn(text));
-    plan.refuse_taken(database, config).await?;
     plan.taken.iter().for_each(|taken| warn(&taken.to_string()));
     Ok(())
 }

@@ -61,10 +61,13 @@ fn forwarded(stats: &Stats, plan: &Plan<'_>) -> Vec<Vec<String>> {
     for (topic, forward) in &plan.forwards {
         let order = if forward.is_ordered { ", in order" } else { "" };
         for output in &forward.line.outputs {
-            let copies = format!(
-                "{topic}@{}",
-                output.subscriber.as_deref().unwrap_or_default()
-            );
+            if plan
+                .left_of(topic)
+                .any(|taken| taken.subscriber == output.name())
+            {
+                continue;
+            }
+            let copies = format!("{topic}@{}", output.name());
             for &version in &forward.versions {
                 let routes = stats.routes.iter().filter(|route| route.version == version);
                 let routes = routes.filter(|route| [topic, &copies].contains(&&route.topic));
@@ -84,12 +87,16 @@ fn forwarded(stats: &Stats, plan: &Plan<'_>) -> Vec<Vec<String>> {
 /// Explains why a queue is not forwarded. Returns `None` if it is.
 fn why_left(queue: &str, config: &Config, scan: &Scan, plan: &Plan<'_>) -> Option<String> {
     let (topic, subscriber) = split_queue(queue);
+    let is_forwarded = plan.forwards.contains_key(topic);
+    if let Some(taken) = plan
+        .left_of(topic)
+        .find(|taken| !is_forwarded || *queue == format!("{topic}@{}", taken.subscriber))
+    {
+        return Some(format!("the service {:?} delivers it", taken.service));
+    }
     if let Some(forward) = plan.forwards.get(topic) {
         let is_served = queue == topic || forward.line.serves(subscriber);
         return (!is_served).then(|| "the file has no such subscriber".to_owned());
-    }
-    if let Some(taken) = plan.taken.iter().find(|taken| taken.topic == topic) {
-        return Some(format!("relay {} delivers this topic", taken.relay));
     }
     let why = match config.patterns.of(topic) {
         _ if topic == UNROUTED => "records of topics that their source does not list",

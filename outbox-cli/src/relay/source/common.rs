@@ -38,8 +38,6 @@ pub(super) struct Common {
     require_id: Option<bool>,
     #[serde(default)]
     tombstones: OnTombstone,
-    #[serde(default)]
-    shared_topics: bool,
     max_backlog: Option<u64>,
     max_stuck: Option<u64>,
     remember: Option<Time>,
@@ -156,7 +154,6 @@ impl Common {
             .connect_json(self.connect_json)
             .bare_headers(self.bare_headers.unwrap_or(true))
             .require_id(self.require_id.unwrap_or(true))
-            .shared_topics(self.shared_topics)
             .tombstones(match self.tombstones {
                 OnTombstone::DeadLetter => Tombstones::DeadLetter,
                 OnTombstone::Ignore => Tombstones::Ignore,

@@ -216,7 +216,7 @@ async fn a_pooler_in_transaction_mode_is_refused_by_the_name_of_the_flag(db: Db)
     // A quiet pooler like this gives a client the same session every time.
     let pooler = Pooler::start(&db, &["server_round_robin=0", DROPS_OPTIONS]);
     let pool = sqlx::PgPool::connect_lazy(&pooler.url).expect("a URL");
-    let builder = outbox::Relay::builder(&pool, &outbox_tests::recorder::TASKS)
+    let builder = outbox::Relay::builder("lab", &pool, &outbox_tests::recorder::TASKS)
         .state(outbox_tests::Recorder::succeeding());
     assert!(
         builder

@@ -23,7 +23,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// tokio::task_local! { static TENANT: Option<String>; }
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router)
+    /// let relay = outbox::Relay::builder("shop", pool, router)
     ///     .around(|call| async move {
     ///         let (handler, tenant) = (call.handler(), call.header("tenant").map(str::to_owned));
     ///         if let Err(error) = TENANT.scope(tenant, call.run()).await {

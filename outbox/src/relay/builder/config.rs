@@ -30,7 +30,6 @@ pub(in crate::relay) struct Config {
     pub(in crate::relay) otel_conventions: bool,
     /// Topics that have tenants although the router does not declare them.
     pub(in crate::relay) tenants: Vec<String>,
-    pub(in crate::relay) shared_topics: Vec<String>,
     pub(in crate::relay) ready_made: Option<ReadyMade>,
     /// The outboxes to serve instead of a single one, and how many outboxes per database may have a turn at once.
     pub(in crate::relay) outboxes: Option<List>,
@@ -71,7 +70,6 @@ impl Default for Config {
             sink_check_timeout: None,
             otel_conventions: false,
             tenants: Vec::new(),
-            shared_topics: Vec::new(),
             ready_made: None,
             outboxes: None,
             outboxes_at_once: 8,

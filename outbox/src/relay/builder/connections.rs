@@ -52,7 +52,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).sink_check_timeout(Duration::from_secs(20)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).sink_check_timeout(Duration::from_secs(20)).build().await?;
     /// # Ok(())
     /// # }
     /// ```

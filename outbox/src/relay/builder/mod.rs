@@ -5,8 +5,8 @@ pub(super) mod config;
 mod connections;
 pub(super) mod outboxes;
 pub(super) mod ready_made;
+pub(super) mod service;
 pub(super) mod service_file;
-mod shared_topics;
 pub(super) mod sources;
 pub(super) mod state;
 mod telemetry;
@@ -16,6 +16,7 @@ use std::{fmt, marker::PhantomData, pin::Pin, sync::Arc, time::Duration};
 
 use self::{
     config::Config,
+    service::Service,
     sources::Sources,
     state::{HasState, NeedsState, StateOf},
 };
@@ -41,7 +42,7 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
     modules: Vec<Module>,
     pub(super) sources: Sources,
     pub(super) outbox: Option<Outbox>,
-    pub(super) name: Option<String>,
+    pub(super) service: Service,
     pub(super) config: Config,
     pub(super) listener: Option<ListenerAddress>,
     pub(super) on_dead_letter: Option<OnDeadLetter>,
@@ -61,23 +62,31 @@ pub(super) type AnyBuilder = RelayBuilder<(), ()>;
 impl<S: Send + Sync + 'static> Relay<S> {
     /// Starts configuring a relay that delivers messages from the outbox in `pool`'s database to the handlers of `router`.
     ///
+    /// `service` is the name of your [service](crate::docs::services), such as `"billing"`. Give all of its replicas and builds the same
+    /// name, and each other service on the outbox a different one. The tables record which topics each service reads.
+    ///
     /// The relay does not keep any of the pool's connections. It opens its own, using the pool's connect options, so pool hooks
     /// such as `after_connect` do not run on them. [How it works](crate::docs::how_it_works) lists the connections that a relay
     /// needs.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).concurrency(128).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).concurrency(128).build().await?;
     /// # Ok(())
     /// # }
     /// ```
     pub fn builder<P: DatabasePool + Clone + 'static>(
+        service: impl Into<String>,
         pool: &P,
         router: &Router<S>,
     ) -> RelayBuilder<S> {
         let contents = router.contents();
-        let mut builder =
-            RelayBuilder::of(Arc::new(pool.clone()), contents.entries, NeedsState(()));
+        let mut builder = RelayBuilder::of(
+            service.into(),
+            Arc::new(pool.clone()),
+            contents.entries,
+            NeedsState(()),
+        );
         builder.sources.of_router = contents.receptions;
         builder.modules = contents.modules;
         builder
@@ -85,7 +94,8 @@ impl<S: Send + Sync + 'static> Relay<S> {
 }
 
 impl<K: Sink> Relay<Forwards<K>> {
-    /// Starts configuring a relay that forwards topics which are known only at run time.
+    /// Starts configuring a relay that forwards topics which are known only at run time. `service` is the name of your
+    /// [service](crate::docs::services).
     ///
     /// A relay's topics are fixed once it is built. To add topics, start a new relay and then stop the old one. The two can
     /// safely run at the same time.
@@ -95,29 +105,33 @@ impl<K: Sink> Relay<Forwards<K>> {
     /// use outbox::{Relay, sink::Forwards};
     ///
     /// let forwards = Forwards::new().topic("invoices.sent", [1], broker)?;
-    /// let relay = Relay::forwarding(&pool, forwards).build().await?;
+    /// let relay = Relay::forwarding("shop", &pool, forwards).build().await?;
     /// # Ok(())
     /// # }
     /// ```
     pub fn forwarding<P: DatabasePool + Clone + 'static>(
+        service: impl Into<String>,
         pool: &P,
         forwards: Forwards<K>,
     ) -> RelayBuilder<Forwards<K>, HasState<Forwards<K>>> {
         let entries = forwards.entries.clone();
         let state = HasState(Arc::new(forwards));
-        RelayBuilder::of(Arc::new(pool.clone()), entries, state)
+        RelayBuilder::of(service.into(), Arc::new(pool.clone()), entries, state)
     }
 }
 
 impl<S: 'static, G> RelayBuilder<S, G> {
-    fn of(pool: Arc<dyn DatabasePool>, entries: Vec<AnyEntry>, state: G) -> Self {
+    fn of(name: String, pool: Arc<dyn DatabasePool>, entries: Vec<AnyEntry>, state: G) -> Self {
         Self {
             pool,
             entries,
             modules: Vec::new(),
             sources: Sources::default(),
             outbox: None,
-            name: None,
+            service: Service {
+                name,
+                shares_with: Vec::new(),
+            },
             config: Config::default(),
             listener: None,
             on_dead_letter: None,
@@ -151,7 +165,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, NeedsState> {
     ///
     /// static ROUTER: outbox::Router<Mailer> = outbox::router![confirm];
     ///
-    /// let relay = Relay::builder(pool, &ROUTER).state(Mailer).build().await?;
+    /// let relay = Relay::builder("shop", pool, &ROUTER).state(Mailer).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -166,7 +180,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let billing = outbox::Outbox::builder().table("billing.outbox").build()?;
-    /// let relay = outbox::Relay::builder(pool, router).outbox(&billing).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).outbox(&billing).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -175,25 +189,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Sets a name by which [`LiveRelay::is_named`](crate::operator::LiveRelay::is_named) identifies this relay among the running ones.
-    /// Relays with the same name count as [one service](crate::docs::running_relays#several-services). Default: none.
-    ///
-    /// ```no_run
-    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).name("billing").build().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.name = Some(name.into());
-        self
-    }
-
     /// Sets the maximum number of handlers that run at once, from 1 to 100,000. Default: 64.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).concurrency(16).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).concurrency(16).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -211,7 +211,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).poll_interval(Duration::from_millis(200)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).poll_interval(Duration::from_millis(200)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -234,7 +234,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).max_delay(Duration::from_millis(100)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).max_delay(Duration::from_millis(100)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -252,7 +252,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// // After a crash, messages wait for at most 10 s.
-    /// let relay = outbox::Relay::builder(pool, router).lease(Duration::from_secs(10)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).lease(Duration::from_secs(10)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -269,7 +269,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).handler_timeout(Duration::from_secs(30)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).handler_timeout(Duration::from_secs(30)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -288,7 +288,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).max_attempts(20).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).max_attempts(20).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -309,7 +309,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let (base, cap) = (Duration::from_millis(100), Duration::from_secs(60));
-    /// let relay = outbox::Relay::builder(pool, router).backoff(base, cap).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).backoff(base, cap).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -324,7 +324,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// // Half of each delay is random.
-    /// let relay = outbox::Relay::builder(pool, router).jitter(0.5).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).jitter(0.5).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -341,7 +341,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// // By default, Docker kills a process 10 s after SIGTERM.
-    /// let relay = outbox::Relay::builder(pool, router).grace(Duration::from_secs(7)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).grace(Duration::from_secs(7)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -361,7 +361,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).prefetch(1_000).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).prefetch(1_000).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -386,7 +386,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).keep_delivered(true).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).keep_delivered(true).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -410,7 +410,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let retention = Retention::new().delivered(Duration::from_secs(7 * 86_400));
-    /// let relay = Relay::builder(pool, router).retention(retention).build().await?;
+    /// let relay = Relay::builder("shop", pool, router).retention(retention).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -429,7 +429,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).store_timeout(Duration::from_secs(5)).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).store_timeout(Duration::from_secs(5)).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -456,7 +456,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let builder = outbox::Relay::builder(pool, router);
+    /// let builder = outbox::Relay::builder("shop", pool, router);
     /// let relay = builder.listener("postgres://relay@db.example.com/shop").build().await?;
     /// # Ok(())
     /// # }
@@ -479,7 +479,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let (alerts, mut to_send) = tokio::sync::mpsc::unbounded_channel();
-    /// let builder = outbox::Relay::builder(pool, router);
+    /// let builder = outbox::Relay::builder("shop", pool, router);
     /// let relay = builder.on_dead_letter(move |died| drop(alerts.send(died.clone()))).build().await?;
     /// # Ok(())
     /// # }
@@ -500,7 +500,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let builder = outbox::Relay::builder(pool, router);
+    /// let builder = outbox::Relay::builder("shop", pool, router);
     /// let relay = builder.error_text(|text| text.replace(|c: char| c.is_ascii_digit(), "#")).build().await?;
     /// # Ok(())
     /// # }
@@ -520,7 +520,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// # #[outbox::message(topic = "reports.daily")]
     /// # struct DailyReport { at: outbox::Tick }
     /// let schedule = outbox::schedule![DailyReport at "0 6 * * *" in "Europe/Berlin"];
-    /// let relay = outbox::Relay::builder(pool, router).schedule(schedule).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).schedule(schedule).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -536,7 +536,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// match outbox::Relay::builder(pool, router).build().await {
+    /// match outbox::Relay::builder("shop", pool, router).build().await {
     ///     Err(error) if error.is_schema_mismatch() => println!("migrate first: {error}"),
     ///     relay => println!("{:?}", relay?),
     /// }
@@ -548,9 +548,9 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// * [`Error::is_config`] if a setting is out of range, the listener's address is not a valid Postgres address, the MySQL or
     ///   MariaDB server is too old, or the database role lacks privileges on the tables. The error names the missing privileges.
-    /// * [`Error::is_config`] if a running relay has one of the handlers under another [subscriber name](crate::docs::subscribers), or if
-    ///   an order group is forwarded to several destinations without `order_per_topic`.
-    /// * [`Error::is_config`] if the relay would take a part of [another service's messages](crate::docs::running_relays).
+    /// * [`Error::is_config`] if the relay would take a part of [another service's messages](crate::docs::services), or if its service has
+    ///   one of the handlers under another subscriber name.
+    /// * [`Error::is_config`] if an order group is forwarded to several destinations without `order_per_topic`.
     /// * [`Error::is_schema_mismatch`] if the tables are missing, or have a table format that this build cannot use.
     /// * [`Error::is_connection`] if the database refuses the relay's connection, or the database file cannot be opened.
     ///
@@ -574,11 +574,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     }
 
     /// Checks the settings, the sinks, the tables and the privileges as [`build`](Self::build) does, but changes nothing. `build` would
-    /// register the relay's subscribers, for which copies are kept from then on.
+    /// record the service's topics and its subscribers, for which copies are kept from then on.
     ///
     /// # Errors
     ///
-    /// The same as for `build`, except that order groups are not compared with those in the database.
+    /// The same as for `build`.
     pub fn check(self) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>
     where
         G: StateOf<S>,
@@ -606,7 +606,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             modules,
             sources,
             outbox,
-            name,
+            service,
             config,
             listener,
             on_dead_letter,
@@ -625,7 +625,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             modules,
             sources,
             outbox,
-            name,
+            service,
             config,
             listener,
             on_dead_letter,

@@ -89,7 +89,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use outbox::{Relay, relay::Outboxes};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = Relay::builder(pool, router).outboxes([Outboxes::schemas("customer_")]).build().await?;
+    /// let relay = Relay::builder("shop", pool, router).outboxes([Outboxes::schemas("customer_")]).build().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -14,7 +14,7 @@ pub struct HasState<S>(pub(in crate::relay) Arc<S>);
 #[diagnostic::on_unimplemented(
     message = "the relay was not given its state `{S}`",
     label = "the router's handlers need this state",
-    note = "pass the state before `.build()`: `Relay::builder(&pool, &ROUTER).state(state).build()`"
+    note = "pass the state before `.build()`: `Relay::builder(\"shop\", &pool, &ROUTER).state(state).build()`"
 )]
 pub trait StateOf<S> {
     /// Returns the state.

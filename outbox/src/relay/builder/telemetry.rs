@@ -13,7 +13,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).otel_conventions(true).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).otel_conventions(true).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -27,7 +27,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).traffic_history(false).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).traffic_history(false).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -41,7 +41,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).build_id(env!("CARGO_PKG_VERSION")).build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).build_id(env!("CARGO_PKG_VERSION")).build().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -10,7 +10,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).tenants("mails.requested").build().await?;
+    /// let relay = outbox::Relay::builder("shop", pool, router).tenants("mails.requested").build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -19,17 +19,13 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
+    /// Fails if the setting names a topic that the relay does not serve, because the name is probably mistyped.
     pub(in crate::relay) fn check_tenants(&self) -> Result<(), Error> {
-        self.check_served("tenants", &self.config.tenants)
-    }
-
-    /// Fails if a setting names a topic that the relay does not serve, because the name is probably mistyped.
-    pub(super) fn check_served(&self, setting: &str, topics: &[String]) -> Result<(), Error> {
         let is_served = |topic: &str| self.entries.iter().any(|entry| entry.info.topic == topic);
-        match topics.iter().find(|topic| !is_served(topic)) {
+        match self.config.tenants.iter().find(|topic| !is_served(topic)) {
             None => Ok(()),
             Some(topic) => Err(Error::config(format!(
-                "`{setting}({topic:?})` names a topic that this relay does not serve; use a topic from its router"
+                "`tenants({topic:?})` names a topic that this relay does not serve; use a topic from its router"
             ))),
         }
     }

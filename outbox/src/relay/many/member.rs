@@ -236,13 +236,11 @@ impl Turns {
                 return Err(error);
             }
         };
-        let served = many.setup.subscribed.topics();
-        if !many.setup.subscribed.has_names()
-            && !served.iter().any(|it| it.is_missing_from(&recorded))
-        {
+        let subscribed = &many.setup.subscribed;
+        if !subscribed.has_names() && subscribed.is_recorded(&recorded) {
             return Ok(true);
         }
-        let topics = served.iter().map(|served| served.topic);
+        let topics = subscribed.topics();
         let new = Vec::from_iter(topics.filter(|topic| !recorded.contains_key(*topic)));
         if !new.is_empty() {
             let (setup, siblings) = (self.setup()?, self.siblings(arrival));

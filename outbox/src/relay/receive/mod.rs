@@ -14,7 +14,6 @@
 //! and assumes that nothing is delivered between two counts.
 
 mod caught_up;
-mod overlap;
 mod progress;
 mod read;
 mod reconvert;
@@ -22,7 +21,7 @@ pub(super) mod writer;
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, future::join};
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
 
@@ -83,11 +82,7 @@ pub(super) async fn run(run: &RunContext, wake: &Wake, plan: &Plan) {
         backoff: Backoff::up_to(Duration::from_secs(5)),
     };
     plan.status.set_state(SourceState::Connecting);
-    let serving = join(
-        task.serve(),
-        Box::pin(overlap::watch(run, plan, connection())),
-    );
-    until_stopped(&run.stop, serving).await;
+    until_stopped(&run.stop, task.serve()).await;
     plan.status.set_state(SourceState::Stopped);
     task.close().await;
     session.close().await;

@@ -10,6 +10,7 @@ use super::{
     environment::Environment,
     order_check,
     served::{Ordered, Served, SharedLimits},
+    services::Start,
     subscribed::Subscribed,
 };
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
 pub(crate) async fn checked_setup(builder: &AnyBuilder, state: AnyState) -> Result<Setup, Error> {
     builder.config.check()?;
     builder.check_tenants()?;
-    builder.check_shared_topics()?;
+    builder.service.check()?;
     let setup = setup_of(
         builder,
         state,
@@ -56,13 +57,9 @@ pub(in crate::relay) fn setup_of(
             served.extend(variants.map(|variant| version.of_variant(variant)));
         }
     }
-    let subscribed = Subscribed::of(
-        &builder.entries,
-        &served,
-        builder.name.as_deref(),
-        builder.config.ready_made.as_ref(),
-        &outbox.settings().table,
-    );
+    let sources = builder.plan_sources(&state, &outbox)?;
+    let start = Start::of(builder, &state, &sources, outbox.settings().table.command());
+    let subscribed = Subscribed::of(&builder.entries, &served, start);
     let unnamed = served.iter().filter(|served| !served.has_name());
     let unnamed: Vec<_> = unnamed.map(Served::without_name).collect();
     served.extend(unnamed);
@@ -103,8 +100,8 @@ pub(in crate::relay) fn setup_of(
         .map(|address| store.listeners(address))
         .transpose()?;
     Ok(Setup {
-        sources: builder.plan_sources(&state, &outbox)?,
-        name: builder.name.clone(),
+        sources,
+        service: builder.service.clone(),
         database: pool.handle(),
         store,
         server: ServerTracker::new(&builder.config, pool.handle().provider()),

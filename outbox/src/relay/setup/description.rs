@@ -6,7 +6,7 @@ use super::Setup;
 use crate::{
     relay::{status::health::Operation, support::label},
     router::{Callee, Work},
-    store::{Endpoint, EndpointRole, LiveRelay},
+    store::{Endpoint, EndpointRole},
 };
 
 /// The name of the machine or container.
@@ -25,19 +25,12 @@ static DEFAULT_BUILD: LazyLock<String> = LazyLock::new(|| {
     }
 });
 
-/// Whether the relay's default build id names the program of this process.
-pub(super) fn runs_this_program(relay: &LiveRelay) -> bool {
-    let program = |build: &str| Some(build.split_once(" with outbox ")?.0.to_owned());
-    program(&DEFAULT_BUILD).is_some_and(|own| relay.build.as_deref().and_then(program) == Some(own))
-}
-
 impl Setup {
     pub(crate) fn build(&self) -> &str {
         self.config.build_id.as_deref().unwrap_or(&DEFAULT_BUILD)
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
-        let ready_made = self.config.ready_made.as_ref();
         let mut endpoints = BTreeSet::new();
         for served in &self.served {
             let name = served.target().map_or(served.handler, |it| it.sink.1);
@@ -50,8 +43,6 @@ impl Setup {
                 subscriber: served.route.queue.reported().name().map(str::to_owned),
                 name: label(name),
                 crate_name: served.crate_name.map(str::to_owned),
-                is_shared: Some(self.shares(served.topic)),
-                fingerprint: ready_made.and_then(|it| it.fingerprints.get(name).cloned()),
                 error: None,
             });
         }
@@ -64,17 +55,9 @@ impl Setup {
                 subscriber: None,
                 name: source.name.to_owned(),
                 crate_name: None,
-                is_shared: Some(self.shares(topic)),
-                fingerprint: None,
                 error: error.clone(),
             }));
         }
         endpoints.into_iter().collect()
-    }
-
-    fn shares(&self, topic: &str) -> bool {
-        let mut converters = self.sources.iter().map(|source| &source.converter);
-        self.config.shared_topics.iter().any(|it| it == topic)
-            || converters.any(|it| it.options.shared_topics && it.topics.contains_key(topic))
     }
 }

@@ -79,7 +79,7 @@ impl Environment {
         self.note(read(connection).await?.map(|theirs| {
             format!(
                 "the tables belong to the environment {theirs:?}, and this relay to none, so they may be a copy; if this relay runs in \
-                 that environment, set OUTBOX_ENVIRONMENT to {theirs:?}; to deliver the messages of a copy, set it to another name, and \
+                 that environment, set OUTBOX_ENVIRONMENT to {theirs:?}, also in a rollback; to deliver the messages of a copy, set it to another name, and \
                  run `{} adopt NAME` on the copy",
                 self.command
             )

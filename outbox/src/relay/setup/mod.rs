@@ -6,10 +6,9 @@ pub(super) mod description;
 pub(super) mod environment;
 pub(super) mod one_of_many;
 mod order_check;
-pub(super) mod overlap;
 mod preflight;
-mod renames;
 pub(super) mod served;
+pub(super) mod services;
 mod sink_check;
 pub(super) mod subscribed;
 
@@ -27,7 +26,7 @@ use self::{
     subscribed::Subscribed,
 };
 use super::{
-    builder::{config::Config, sources::Plan},
+    builder::{config::Config, service::Service, sources::Plan},
     connection::server::ServerTracker,
     scheduler::cooldown::Cooldown,
     status::{dead_letter_hook::OnDeadLetter, health::HealthState},
@@ -42,7 +41,7 @@ use crate::{
 
 /// The state that all runs of a relay share.
 pub(super) struct Setup {
-    pub(super) name: Option<String>,
+    pub(super) service: Service,
     pub(super) database: Handle,
     pub(super) store: Arc<dyn Store>,
     pub(super) server: Arc<ServerTracker>,

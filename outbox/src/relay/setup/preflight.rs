@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
 
-use super::Setup;
+use super::{Setup, services::Rules};
 use crate::{
     Error,
     relay::connection::{Connection, with_session, within},
@@ -72,8 +72,8 @@ impl Setup {
         let mut connection = self.connection(self.config.store_timeout);
         let result = async {
             if check(&*self.store, &mut connection, self.uses()).await? {
-                self.check_newcomer(&mut connection).await?;
-                self.subscribed.join(&mut connection).await?;
+                self.check_environment(&mut connection).await?;
+                self.subscribed.join(&mut connection, Rules::Apply).await?;
                 self.warn_about_indexes().await;
                 self.checked.store(true, Ordering::Relaxed);
             }
@@ -84,16 +84,13 @@ impl Setup {
         result
     }
 
-    /// The checks whose failure stops a deploy, while the relays that are running continue.
-    async fn check_newcomer(&self, connection: &mut Connection) -> Result<(), Error> {
+    /// A ready-made relay that has found another topic keeps running, like any relay whose tables get an environment after its start.
+    async fn check_environment(&self, connection: &mut Connection) -> Result<(), Error> {
         let ready_made = self.config.ready_made.as_ref();
-        if ready_made.is_some_and(|it| it.is_running) {
-            // A pattern may find a topic only after the start. The program then keeps its other topics, and tries again at each scan.
-            return self.subscribed.check_names(connection).await;
+        if ready_made.is_some_and(|relay| relay.is_running) {
+            return Ok(());
         }
-        self.environment.check_unnamed(connection).await?;
-        self.subscribed.check_names(connection).await?;
-        self.refuse_overlap().await
+        self.environment.check_unnamed(connection).await
     }
 
     async fn warn_about_indexes(&self) {
@@ -119,10 +116,14 @@ impl Setup {
     /// Makes the checks of [`preflight`](Self::preflight), but changes nothing.
     pub(in crate::relay) async fn check_database(&self) -> Result<(), Error> {
         let mut connection = self.connection(self.config.store_timeout);
-        let result = match check(&*self.store, &mut connection, self.uses()).await {
-            Ok(true) => self.check_newcomer(&mut connection).await,
-            checked => checked.map(drop),
-        };
+        let result = async {
+            if check(&*self.store, &mut connection, self.uses()).await? {
+                self.check_environment(&mut connection).await?;
+                self.subscribed.check(&mut connection).await?;
+            }
+            Ok(())
+        }
+        .await;
         connection.close().await;
         result
     }
@@ -159,11 +160,7 @@ impl Setup {
             let privileges = Box::pin(check_privileges(&*self.store, self.uses()));
             within(self.config.store_timeout, "checking privileges", privileges).await?;
             Box::pin(self.environment.check_unnamed(connection)).await?;
-            Box::pin(self.subscribed.check_names(connection)).await?;
-            if self.one_of_many.is_none() {
-                Box::pin(self.warn_about_overlap(connection)).await;
-            }
-            Box::pin(self.subscribed.join(connection)).await?;
+            Box::pin(self.subscribed.join(connection, Rules::Apply)).await?;
             self.checked.store(true, Ordering::Relaxed);
         }
         self.environment.check(connection).await

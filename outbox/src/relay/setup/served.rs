@@ -209,7 +209,7 @@ impl Served {
         let module = entry.module;
         let topic = entry.info.topic;
         let handler = entry.info.name;
-        let crate_name = entry.crate_name;
+        let crate_name = entry.path.and_then(|path| path.split("::").next());
         let is_typed = entry.info.reads.is_some();
         let queue = match entry.info.subscriber {
             Some(name) => Queue::of_subscriber(topic, name),

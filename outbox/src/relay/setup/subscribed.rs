@@ -1,4 +1,4 @@
-//! Tracks which of a relay's topics have subscribers, and registers the relay's handlers as subscribers.
+//! Tracks which of a relay's topics have subscribers, and registers the relay's topics and subscribers.
 
 use std::{
     collections::BTreeMap,
@@ -12,28 +12,25 @@ use std::{
 use tokio::sync::watch;
 
 use super::{
-    renames::{Deploy, Named},
     served::Served,
+    services::{Rules, Start},
 };
 use crate::{
     Error,
-    relay::{
-        builder::ready_made::ReadyMade,
-        connection::{Connection, with_session},
-    },
-    router::{AnyEntry, Callee, Work, forwards::kept},
+    relay::connection::{Connection, with_session},
+    router::{AnyEntry, forwards::kept},
     row::{
         lane::Order,
         route::{Queue, Route},
     },
-    store::{self, LiveRelay, Recorded, ServedTopic, Subscription, Table},
+    store::{Changes, Fault, LiveRelay, Subscription, Topics},
 };
 
 /// How long a relay uses the list of an order group's queues before it reads the list again.
 pub(crate) const GROUP_LIST_AGE: Duration = Duration::from_secs(1);
 
 /// The subscriptions of a relay's handlers.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Subscribed {
     /// The routes to which messages for the relay's named handlers are published.
     named: Vec<Route>,
@@ -44,11 +41,7 @@ pub(crate) struct Subscribed {
     shared: watch::Sender<Vec<&'static str>>,
     /// Whether `shared` has ever contained a topic.
     with_others: AtomicBool,
-    /// How to call the `outbox` command for the table.
-    command: String,
-    /// The relay's name, which all builds of a service share.
-    relay_name: Option<String>,
-    ready_made: Option<ReadyMade>,
+    start: Start,
     /// The relay's topics that the database records as members of an order group, each with the group's name.
     grouped: OnceLock<BTreeMap<&'static str, &'static str>>,
 }
@@ -58,16 +51,8 @@ pub(crate) struct Subscribed {
 struct Handler {
     topic: &'static str,
     name: &'static str,
-    /// The name of the function or the sink.
-    function: &'static str,
-    /// `None` for a forward.
-    crate_name: Option<&'static str>,
-    is_forward: bool,
     all_have_names: bool,
     is_ordered: bool,
-    /// The order group of the message type, which is empty if it has none. `None` for a forward without a type, which follows the
-    /// database.
-    group: Option<&'static str>,
     /// Whether the type is not ordered, but an earlier version is.
     was_ordered: bool,
     /// Whether the message is a variant of an `#[outbox::event]`.
@@ -76,13 +61,7 @@ struct Handler {
 
 impl Subscribed {
     /// Collects the subscriptions from a router's entries and the relay's unordered routes.
-    pub(crate) fn of(
-        entries: &[AnyEntry],
-        served: &[Served],
-        relay_name: Option<&str>,
-        ready_made: Option<&ReadyMade>,
-        table: &Table,
-    ) -> Self {
+    pub(crate) fn of(entries: &[AnyEntry], served: &[Served], start: Start) -> Self {
         let mut named = Vec::new();
         let mut unnamed = Vec::new();
         for served in served {
@@ -96,16 +75,12 @@ impl Subscribed {
         let handlers = entries.iter().map(|entry| Handler {
             topic: entry.info.topic,
             name: entry.info.subscriber.unwrap_or_default(),
-            function: entry.info.name.rsplit(" => ").next().unwrap_or_default(),
-            crate_name: entry.crate_name,
-            is_forward: matches!(entry.work, Work::Many(Callee::Sink(_))),
             all_have_names: entry.info.all_have_names,
             is_ordered: entry.info.order != Order::None,
-            group: entry.info.is_typed().then_some(entry.info.lineage.group),
             is_in_enum: entry.info.lineage.is_in_enum,
             was_ordered: entry.info.order == Order::None && entry.info.lineage.has_order(),
         });
-        let mut handlers: Vec<_> = handlers.collect();
+        let mut handlers: Vec<_> = handlers.filter(|_| !start.has_samples).collect();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
         handlers.sort_by_key(|handler| handler.name.is_empty());
         let subscribed = Self {
@@ -114,9 +89,7 @@ impl Subscribed {
             named,
             unnamed,
             handlers,
-            command: table.command(),
-            relay_name: relay_name.map(str::to_owned),
-            ready_made: ready_made.cloned(),
+            start,
             grouped: OnceLock::new(),
         };
         subscribed.expect_own_subscribers();
@@ -190,34 +163,31 @@ impl Subscribed {
         self.named.iter().copied().chain(unnamed).collect()
     }
 
-    /// What the relay records about its topics, sorted by name.
-    pub(crate) fn topics(&self) -> Vec<ServedTopic<'static>> {
-        let mut topics = BTreeMap::new();
-        for &Handler {
-            topic,
-            name,
-            is_ordered,
-            group,
-            ..
-        } in &self.handlers
-        {
-            let served = topics.entry(topic).or_insert(ServedTopic {
-                topic,
-                is_ordered,
-                has_unnamed_handler: false,
-                group: None,
-            });
-            served.group = served.group.or(group.filter(|group| !group.is_empty()));
-            served.is_ordered |= is_ordered;
-            served.has_unnamed_handler |= name.is_empty();
-        }
-        topics.into_values().collect()
+    /// The relay's topics, each once for every handler.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &'static str> {
+        self.handlers.iter().map(|handler| handler.topic)
+    }
+
+    /// Whether the rows of the topics already say all that a start would record.
+    pub(crate) fn is_recorded(&self, recorded: &Topics) -> bool {
+        let changes = self.start.decide(recorded, Rules::Apply);
+        changes.is_ok_and(|changes| changes.rows.is_empty())
+    }
+
+    /// Fails if [`join`](Self::join) would refuse the relay, but changes nothing.
+    pub(crate) async fn check(&self, connection: &mut Connection) -> Result<(), Error> {
+        let recorded = read_topics(connection).await?;
+        self.start.decide(&recorded, Rules::Apply).map(drop)
     }
 
     /// Records the relay's topics and registers all its handlers as subscribers, before the relay claims anything. An unnamed
     /// handler becomes a subscriber only if its topic has others.
-    pub(crate) async fn join(&self, connection: &mut Connection) -> Result<(), Error> {
-        self.record(connection, &self.topics()).await?;
+    pub(crate) async fn join(
+        &self,
+        connection: &mut Connection,
+        rules: Rules,
+    ) -> Result<(), Error> {
+        self.record(connection, rules).await?;
         self.subscribe(connection).await?;
         self.expect_own_subscribers();
         if self.has_new_variant(connection).await {
@@ -253,7 +223,7 @@ impl Subscribed {
     async fn subscribe(&self, connection: &mut Connection) -> Result<(), Error> {
         if self.has_names() {
             let wanted: Vec<_> = self.handlers.iter().map(Handler::subscription).collect();
-            return self.subscribe_all(connection, &wanted).await;
+            return add_subscribers(connection, &wanted).await;
         }
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
@@ -263,71 +233,57 @@ impl Subscribed {
         Ok(())
     }
 
-    /// Records the relay's topics, and fails if the database has one of them in another order group.
-    async fn record(
-        &self,
-        connection: &mut Connection,
-        topics: &[ServedTopic<'_>],
-    ) -> Result<(), Error> {
-        let mut recorded = with_session!(connection, "recording the relay's topics", |session| {
-            session.topics()
-        })?;
-        self.check_groups(&recorded)?;
-        let mut missing = topics.to_vec();
-        missing.retain(|served| served.is_missing_from(&recorded));
-        if !missing.is_empty() {
-            recorded = with_session!(
-                connection,
-                "recording the relay's topics",
-                |session| async {
-                    session.record_topics(&missing).await?;
-                    // A relay that started at the same time may have recorded another group first.
-                    session.topics().await
-                }
-            )?;
-            self.check_groups(&recorded)?;
-        }
-        for &ServedTopic { topic, group, .. } in topics {
-            let is_in_enum = self
-                .handlers
-                .iter()
-                .any(|handler| handler.topic == topic && handler.is_in_enum);
-            if !is_in_enum && members(&recorded, group) == 1 {
-                tracing::warn!(
-                    topic,
-                    group,
-                    "this is the only topic of its order group, so it shares its order with no other; if the group's name is mistyped, correct it \
-                     and run `{} ungroup {topic}`",
-                    self.command
-                );
+    /// Writes nothing if the rows are up to date.
+    async fn record(&self, connection: &mut Connection, rules: Rules) -> Result<(), Error> {
+        let mut recorded = read_topics(connection).await?;
+        if !self.start.decide(&recorded, rules)?.rows.is_empty() {
+            let changes = self.write(connection, rules).await?;
+            for warning in changes.warnings {
+                tracing::warn!("{warning}");
             }
+            // A relay that started at the same time may have recorded a group.
+            recorded = read_topics(connection).await?;
         }
+        self.start.warn_about_lone_topics(&recorded);
         let with_group =
             |topic: &'static str| Some((topic, kept(recorded.get(topic)?.group.as_deref()?)));
-        let topics = self.handlers.iter().map(|handler| handler.topic);
         self.grouped
-            .get_or_init(|| topics.filter_map(with_group).collect());
+            .get_or_init(|| self.topics().filter_map(with_group).collect());
         Ok(())
     }
 
-    fn check_groups(&self, recorded: &BTreeMap<String, Recorded>) -> Result<(), Error> {
-        for Handler { topic, group, .. } in &self.handlers {
-            let known = recorded.get(*topic).and_then(|row| row.group.as_deref());
-            let Some((known, own)) = known.zip(*group).filter(|(known, own)| known != own) else {
-                continue;
+    /// Decides again while other starts wait, and writes the result.
+    async fn write(&self, connection: &mut Connection, rules: Rules) -> Result<Changes, Error> {
+        let mut subscribes = true;
+        let mut tries = 1;
+        loop {
+            let decide = |recorded: &Topics| {
+                let changes = self.start.decide(recorded, rules)?;
+                Ok(if subscribes {
+                    changes
+                } else {
+                    self.start.without_subscribers(changes)
+                })
             };
-            let own = match own {
-                "" => "no group".to_owned(),
-                own => format!("the group `{own}`"),
-            };
-            return Err(Error::config(format!(
-                "topic `{topic}` is in the order group `{}`, but this relay's message type has {own}; write \
-                 `ordered(group = \"{0}\")`, or take the topic out of the group with `{1} ungroup {topic}`",
-                known.escape_debug(),
-                self.command
-            )));
+            match with_session!(connection, "recording the relay's topics", |session| {
+                session.start(&decide)
+            }) {
+                Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
+                // Only a relay with named handlers must have the privileges to add subscribers.
+                Err(error)
+                    if subscribes
+                        && !self.has_names()
+                        && connection.fault(&error) == Fault::Refused =>
+                {
+                    subscribes = false
+                }
+                started => {
+                    let (changes, joined) = started??;
+                    log_subscribed(&joined);
+                    return Ok(changes);
+                }
+            }
         }
-        Ok(())
     }
 
     /// Whether this topic is in an order group.
@@ -354,84 +310,22 @@ impl Subscribed {
     ) -> Result<(), Error> {
         let mut wanted: Vec<_> = self.handlers.iter().map(Handler::subscription).collect();
         wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
-        self.subscribe_all(connection, &wanted).await
-    }
-
-    async fn subscribe_all(
-        &self,
-        connection: &mut Connection,
-        wanted: &[Subscription<'_>],
-    ) -> Result<(), Error> {
-        let joined = add_subscribers(connection, wanted).await?;
-        for queue in &joined {
-            tracing::info!(topic = queue.topic, subscriber = queue.name(), "subscribed");
-        }
-        if !joined.is_empty() {
-            // This only leads to warnings, so a failure does not stop the relay.
-            let _ = Box::pin(self.warn_about_renames(connection, &joined)).await;
-        }
-        Ok(())
-    }
-
-    async fn warn_about_renames(
-        &self,
-        connection: &mut Connection,
-        joined: &[Queue<String>],
-    ) -> Result<(), Error> {
-        let listed = with_session!(connection, "listing subscribers", |session| session
-            .subscribers())?;
-        let relays = with_session!(connection, "listing relays", |session| session
-            .live_relays())?;
-        let deploy = self.deploy(&listed);
-        for queue in joined {
-            for rename in deploy.likely_renames(queue.borrowed(), &relays) {
-                tracing::warn!(topic = queue.topic, "{}", rename.warning(&self.command));
-            }
-        }
-        Ok(())
-    }
-
-    /// Fails if one of the relay's handlers or forwards would subscribe although it is running under another name.
-    pub(crate) async fn check_names(&self, connection: &mut Connection) -> Result<(), Error> {
-        let listed = with_session!(connection, "listing subscribers", |session| session
-            .subscribers())?;
-        let deploy = self.deploy(&listed);
-        if deploy.new_handlers().next().is_none() {
-            return Ok(());
-        }
-        let relays = with_session!(connection, "listing relays", |session| session
-            .live_relays())?;
-        let rename = deploy.rename_of_running_handler(&relays);
-        let refusal = rename.map(|it| it.refusal(&self.command, self.ready_made.is_some()));
-        refusal.map_or(Ok(()), |it| Err(Error::config(it)))
-    }
-
-    fn deploy<'a>(&'a self, listed: &'a [store::Subscribed]) -> Deploy<'a> {
-        let own = self.handlers.iter().map(|it| Named {
-            queue: Queue::of_subscriber(it.topic, it.name),
-            function: it.function,
-            crate_name: it.crate_name,
-            is_forward: it.is_forward,
-        });
-        Deploy {
-            own: own.collect(),
-            relay_name: self.relay_name.as_deref(),
-            ready_made: self.ready_made.as_ref(),
-            listed: listed.iter().map(|it| it.queue()).collect(),
-        }
+        add_subscribers(connection, &wanted).await
     }
 }
 
 const TRIES: u32 = 5;
 
-/// The number of topics that are recorded in a group.
-fn members(recorded: &BTreeMap<String, Recorded>, group: Option<&str>) -> usize {
-    group.map_or(0, |group| {
-        recorded
-            .values()
-            .filter(|row| row.group.as_deref() == Some(group))
-            .count()
+async fn read_topics(connection: &mut Connection) -> Result<Topics, Error> {
+    with_session!(connection, "recording the relay's topics", |session| {
+        session.topics()
     })
+}
+
+fn log_subscribed(joined: &[Queue<String>]) {
+    for queue in joined {
+        tracing::info!(topic = queue.topic, subscriber = queue.name(), "subscribed");
+    }
 }
 
 impl Handler {
@@ -444,13 +338,13 @@ impl Handler {
     }
 }
 
-/// Returns the queues of the subscribers that were missing.
+/// Adds the subscribers that are missing.
 async fn add_subscribers(
     connection: &mut Connection,
     wanted: &[Subscription<'_>],
-) -> Result<Vec<Queue<String>>, Error> {
+) -> Result<(), Error> {
     if wanted.is_empty() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let mut tries = 1;
     loop {
@@ -459,7 +353,7 @@ async fn add_subscribers(
         {
             // The change can conflict with a concurrent unsubscribe.
             Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
-            joined => return joined,
+            joined => return joined.map(|joined| log_subscribed(&joined)),
         }
     }
 }

@@ -129,6 +129,7 @@ impl Settings {
         let unused = sqlx::SqlitePool::connect_lazy("sqlite:never-opened.db").expect("a valid URL");
         let store = Arc::new(service.store.clone());
         let (mut builder, state) = Relay::builder(
+            "lab",
             &unused,
             if self.is_newer {
                 &NEWER_BUILD

@@ -1,10 +1,13 @@
 //! Notices that the tables have been reset or restored under a running relay, and registers its subscribers and order groups again.
 //!
 //! A relay registers them once, at its start. Without them in the tables, an unnamed handler would delete the messages that the named ones
-//! have yet to get. The sign of such tables is that the relay's own row in the register is absent. A row that is only old proves nothing:
-//! after an outage, registering again would undo an operator's `unsubscribe`.
+//! have yet to get. The sign of such tables is that the relay's own row in the register is absent, or older than the relay's last heartbeat.
+//! A row that is merely old proves nothing: after an outage, registering again would undo an operator's `unsubscribe`.
 //!
-//! Each heartbeat finds out whether the row exists, at no extra cost. The tasks also look for it before they claim, after any sign of a
+//! The other services have to register again too, and may notice the restore only at their next heartbeat. A relay whose topics have had
+//! subscribers therefore claims nothing for two heartbeats.
+//!
+//! Each heartbeat finds out whether the row is current, at no extra cost. The tasks also look for it before they claim, after any sign of a
 //! reset: an interrupted connection, a failed statement, a lost lane, or a topic that has lost subscribers.
 
 use std::{
@@ -22,19 +25,30 @@ use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
+        setup::{served::Part, services::Rules},
         support::locked,
     },
-    store::OwnSubscribers,
+    store::{ALIVE, DbTime, OwnSubscribers},
 };
 
 /// A dump creates each table empty, and fills it a moment later. A relay that registered in between would make the restore fail with a
 /// duplicate key, so it waits this long after its subscribers have disappeared.
 const TIME_TO_FILL: Duration = Duration::from_secs(1);
 
+/// Two of the three heartbeats for which a relay counts as alive.
+const TIME_FOR_OTHERS: Duration = Duration::from_secs(ALIVE.as_secs() / 3 * 2);
+
+/// A row may seem this much older than it is, because the database's clock is adjusted.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 pub(crate) struct RegistrationState {
     /// Whether a heartbeat has ever written the relay's row.
     has_row: AtomicBool,
+    /// The earliest time that the row can have, unless it comes from a backup.
+    since: Mutex<DbTime>,
+    /// After a restore, the time until which the relay claims nothing.
+    held_until: Mutex<Option<Instant>>,
     /// Counts the reasons for a check, apart from the interruptions of connections.
     requests: AtomicU64,
     /// How many reasons of both kinds the checks have settled.
@@ -53,6 +67,15 @@ impl RegistrationState {
 
     pub(crate) fn row_written(&self) {
         self.has_row.store(true, SeqCst);
+    }
+
+    pub(crate) fn since(&self) -> DbTime {
+        *locked(&self.since)
+    }
+
+    /// Records that the row was written after this time of the database.
+    pub(crate) fn written_after(&self, time: DbTime) {
+        *locked(&self.since) = time.minus(CLOCK_TOLERANCE);
     }
 
     pub(crate) fn is_recovering(&self) -> bool {
@@ -94,17 +117,37 @@ impl RunContext {
         let state = &self.registration;
         let names = self.setup.subscribed.names_for(topic);
         OwnSubscribers {
-            relay: (!state.is_recovering()).then_some(self.id),
+            relay: (!state.is_recovering()).then(|| (self.id, state.since())),
             names: names.filter(|_| state.has_row()).collect(),
             are_lost: AtomicBool::new(false),
         }
     }
 
-    /// Looks for the relay's row, if there is a reason to.
+    /// Fails while the subscribers of other services may be missing after a restore.
     pub(crate) async fn check_registration(
         &self,
         connection: &mut Connection,
     ) -> Result<(), Error> {
+        self.join_if_restored(connection).await?;
+        if locked(&self.registration.held_until).is_some_and(|until| Instant::now() < until) {
+            return Err(Error::config(format!(
+                "the tables were probably restored, so this relay waits {} s for the other services to register their subscribers again",
+                TIME_FOR_OTHERS.as_secs()
+            )));
+        }
+        Ok(())
+    }
+
+    fn has_had_subscribers(&self) -> bool {
+        let subscribed = &self.setup.subscribed;
+        let mut ordered = self.setup.ordered();
+        subscribed.has_names()
+            || subscribed.with_others()
+            || ordered.any(|ordered| ordered.part == Part::Unnamed)
+    }
+
+    /// Looks for the relay's row, if there is a reason to.
+    pub(crate) async fn join_if_restored(&self, connection: &mut Connection) -> Result<(), Error> {
         let state = &self.registration;
         if !state.has_row() {
             return Ok(());
@@ -117,19 +160,22 @@ impl RunContext {
         Ok(())
     }
 
-    /// Only the heartbeat writes the row again, and only after this has succeeded. So a row that exists vouches for the subscribers.
+    /// Only the heartbeat writes the row again, and only after this has succeeded. So a current row vouches for the subscribers.
     async fn join_if_missing(&self, connection: &mut Connection) -> Result<(), Error> {
-        let id = self.id;
+        let (id, since) = (self.id, self.registration.since());
         let state = &self.registration;
         if !state.is_recovering()
             && with_session!(connection, "looking for the relay's row", |session| session
-                .is_registered(id))?
+                .is_registered(id, since))?
         {
             return Ok(());
         }
         if !state.is_recovering.swap(true, SeqCst) {
+            *locked(&state.held_until) = self
+                .has_had_subscribers()
+                .then(|| Instant::now() + TIME_FOR_OTHERS);
             tracing::warn!(
-                "this relay is missing from `outbox_relays`, so the tables were probably reset or restored; registering its \
+                "this relay's last heartbeat is missing from `outbox_relays`, so the tables were probably reset or restored; registering its \
                  subscribers and order groups again"
             );
         }
@@ -137,6 +183,6 @@ impl RunContext {
         if let Some(lost_at) = lost_at {
             tokio::time::sleep_until(lost_at + TIME_TO_FILL).await;
         }
-        self.setup.subscribed.join(connection).await
+        self.setup.subscribed.join(connection, Rules::Skip).await
     }
 }

@@ -69,8 +69,6 @@ pub(in crate::relay) enum Operation {
     Receiving(&'static str),
     /// Fails for an hour after a gap in this source.
     ReceivingAll(&'static str),
-    /// Fails while another service receives a topic of this source into the same outbox.
-    ReceivingAlone(&'static str),
     Recording,
     Registering,
     Renewing,
@@ -100,8 +98,7 @@ impl Operation {
             | Self::FinishingCalls(_)
             | Self::SharingWork(..)
             | Self::DeliveringInOrder(_)
-            | Self::ReceivingAll(_)
-            | Self::ReceivingAlone(_) => return,
+            | Self::ReceivingAll(_) => return,
             Self::FanningOut | Self::FanningOutTopic(_) | Self::StartingFanOut(_) => "hand out",
             Self::Listening => "listen",
             Self::Purging => "purge",
@@ -151,12 +148,6 @@ impl fmt::Display for Operation {
             Self::Receiving(source) => return write!(f, "receiving from source `{source}`"),
             Self::ReceivingAll(source) => {
                 return write!(f, "receiving all records of source `{source}`");
-            }
-            Self::ReceivingAlone(source) => {
-                return write!(
-                    f,
-                    "keeping the messages of source `{source}` to this service"
-                );
             }
             Self::Recording => "recording outcomes",
             Self::Registering => "registering the relay",

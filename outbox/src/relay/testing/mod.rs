@@ -163,7 +163,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         config.lease = lease(config.lease);
         config.is_in_test_kit = true;
         let setup = Setup {
-            name: None,
+            service: self.setup.service.clone(),
             sources: Arc::clone(&self.setup.sources),
             database: self.setup.database.clone(),
             store,

@@ -11,7 +11,7 @@ use crate::{
         Mode,
         builder::service_file::ServiceFile,
         connection::{Connection, with_session},
-        setup::description::HOST,
+        setup::{description::HOST, services::Rules},
         state::{context::RunContext, peers::Peers, tally::Tallies},
     },
     store::{ALIVE, FORGET_AFTER, RecentWork, Registration, traffic::FiguresByQueue},
@@ -86,11 +86,12 @@ impl<'r> Heartbeat<'r> {
         self.clock.read(now, asked_at);
         self.peers.shifts().clock = Some((now, Instant::now()));
         if self.joins_again {
-            Box::pin(self.run.setup.subscribed.join(connection)).await?;
+            Box::pin(self.run.setup.subscribed.join(connection, Rules::Skip)).await?;
             self.run.registration.has_recovered();
             self.joins_again = false;
         }
         self.register(connection).await?;
+        self.run.registration.written_after(now);
         self.unreported = figures;
         self.joins_again = self.run.registration.is_recovering();
         Ok(())
@@ -115,7 +116,8 @@ impl<'r> Heartbeat<'r> {
             build: run.setup.build(),
             endpoints: &run.setup.endpoints(),
             activity: &self.activity,
-            name: run.setup.name.as_deref(),
+            name: &run.setup.service.name,
+            since: run.registration.since(),
             routes: &routes,
             reports: &reports,
             ordered: &ordered,
@@ -130,7 +132,7 @@ impl<'r> Heartbeat<'r> {
         sent.map(|()| self.peers.has_reported(reports))
     }
 
-    /// Writes the relay's row. If that has disappeared, first registers the subscribers and groups again.
+    /// Writes the relay's row. If that has disappeared or gone back in time, first registers the subscribers and groups again.
     async fn write(
         run: &RunContext,
         served: &Registration<'_>,
@@ -143,7 +145,7 @@ impl<'r> Heartbeat<'r> {
                 return Ok(());
             }
             run.registration.request_check();
-            Box::pin(run.check_registration(connection)).await?;
+            Box::pin(run.join_if_restored(connection)).await?;
         }
         with_session!(connection, "registering the relay", |session| session
             .register(run.id, served, FORGET_AFTER))?;

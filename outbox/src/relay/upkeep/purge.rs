@@ -3,7 +3,7 @@
 //! The maintenance lock is named after the retention and the queues. So one of a service's replicas purges, and no other service keeps
 //! it from doing so.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use crate::{
         task::periodic::{Periodic, repeat},
     },
     row::{fnv::hash_64, route::Queue},
-    store::{INBOX, Service, SharedTable, Store, Uses},
+    store::{INBOX, SharedTable, Store, Uses},
 };
 
 /// The longest time between two purges.
@@ -141,19 +141,9 @@ impl Periodic for Purger<'_> {
 impl Purger<'_> {
     /// Stores a retention for the other relays. Returns false if that should be tried again.
     async fn record(&self, connection: &mut Connection, table: SharedTable, age: Duration) -> bool {
-        let setup = &self.run.setup;
-        let queues = self.queues.iter().map(|queue| queue.reported().to_string());
-        let sources = setup
-            .sources
-            .iter()
-            .map(|plan| format!("source {}", plan.name));
-        let mut serves: Vec<_> = queues.chain(sources).collect();
-        serves.sort();
-        serves.dedup();
-        let name = setup.name.clone();
-        let service = Service { name, serves };
+        let service = &self.run.setup.service.name;
         let recorded = with_session!(connection, "recording a retention", |session| {
-            session.state_retention(table, age, &service, self.run.id)
+            session.state_retention(table, age, service, self.run.id)
         });
         let Err(error) = recorded else {
             return true;
@@ -171,9 +161,33 @@ impl Purger<'_> {
         let stated = with_session!(connection, "reading the retentions", |session| session
             .retentions())?;
         let mut ages = self.run.setup.config.retention;
-        // One of many outboxes gets a new run at every visit, which would repeat the line.
-        let is_first = !std::mem::replace(&mut self.has_logged_longer, true);
-        let may_log = is_first && self.run.setup.one_of_many.is_none();
+        let service = &self.run.setup.service.name;
+        let is_short = |age: Duration| age < INBOX;
+        if ages.inbox.is_none() && stated.of(SharedTable::Inbox, service).is_some_and(is_short) {
+            // An earlier build has set a retention, on which other services would keep relying.
+            self.record(connection, SharedTable::Inbox, INBOX).await;
+        }
+        if ages.inbox.is_some_and(is_short) {
+            let topics = with_session!(connection, "reading the services", |session| session
+                .topics())?;
+            let entries = topics.values().flat_map(|row| &row.services);
+            let mut others = BTreeSet::from_iter(entries.map(|entry| &entry.service));
+            others.remove(service);
+            if let Some(other) = others
+                .into_iter()
+                .find(|other| stated.of(SharedTable::Inbox, other).is_none())
+            {
+                ages.inbox = Some(INBOX);
+                if self.may_log_longer() {
+                    tracing::info!(
+                        "the inbox's default retention of {} applies, because the service {other:?} has set none",
+                        outbox_text::age(INBOX)
+                    );
+                }
+            }
+        }
+        let may_log = self.may_log_longer();
+        self.has_logged_longer = true;
         let longest = |table, own: Duration| match stated.longest(table) {
             Some((age, setting)) if age > own => {
                 if may_log {
@@ -190,6 +204,11 @@ impl Purger<'_> {
         ages.inbox = Some(longest(SharedTable::Inbox, ages.inbox.unwrap_or(INBOX)));
         ages.journal = ages.journal.map(|own| longest(SharedTable::Journal, own));
         Ok(ages)
+    }
+
+    /// One of many outboxes gets a new run at every visit, which would repeat the line.
+    fn may_log_longer(&self) -> bool {
+        !self.has_logged_longer && self.run.setup.one_of_many.is_none()
     }
 
     /// Takes or renews the lock. If a relay crashes while it holds the lock, another one takes over after three intervals.

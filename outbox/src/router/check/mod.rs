@@ -125,7 +125,7 @@ pub const fn assert_previous_version<M: Successor>(earlier: &str) {
             .and("\"; `from` names the previous version of the same topic")
             .panic();
     }
-    if M::OUTBOX_IS_VARIANT
+    if M::OUTBOX_EVENT.is_some()
         && !M::ORDER_GROUP.is_empty()
         && !same(M::ORDER_GROUP, <M::Earlier as Message>::ORDER_GROUP)
     {

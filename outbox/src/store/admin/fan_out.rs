@@ -68,8 +68,8 @@ impl Executor<'_> {
         if !own.names.iter().all(is_listed) {
             // The relay may have registered again since the list was read. Its row then exists, but the list is outdated.
             let is_unsubscribed = match own.relay {
-                Some(relay) => {
-                    self.part().has_relay(relay).await?
+                Some((relay, since)) => {
+                    self.part().has_relay(relay, since).await?
                         && self.rows(list()).await?.len() == rows.len()
                 }
                 None => false,

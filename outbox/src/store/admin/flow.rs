@@ -15,16 +15,9 @@ pub struct Endpoint {
     pub subscriber: Option<String>,
     /// The name of the source, of the handler's function, or of the sink.
     pub name: String,
-    /// The crate of the handler's function. Relays of version 0.1 do not report it.
+    /// The crate of the handler's function.
     #[serde(rename = "crate", skip_serializing_if = "Option::is_none")]
     pub crate_name: Option<String>,
-    /// Whether the relay [shares the topic](crate::relay::RelayBuilder::shared_topic) with other services on purpose. Relays of version 0.1
-    /// do not report it.
-    #[serde(rename = "shared", skip_serializing_if = "Option::is_none")]
-    pub is_shared: Option<bool>,
-    /// Identifies the settings of a ready-made relay's destination.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) fingerprint: Option<String>,
     /// Why a source currently receives nothing. For the other roles, see [`LiveRelay::unavailable`](crate::operator::LiveRelay::unavailable).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

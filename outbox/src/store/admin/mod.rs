@@ -37,6 +37,7 @@ pub(super) mod routes;
 pub(super) mod scan;
 #[cfg(feature = "schedule")]
 pub(super) mod schedules;
+pub(super) mod services;
 mod settings;
 pub(super) mod sources;
 mod spans;

@@ -30,7 +30,9 @@ pub(crate) const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 /// What a relay reports about itself in a heartbeat.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Registration<'a> {
-    pub(crate) name: Option<&'a str>,
+    pub(crate) name: &'a str,
+    /// The relay's row is at least as new as this, unless the tables were restored.
+    pub(crate) since: DbTime,
     pub(crate) host: Option<&'a str>,
     pub(crate) build: &'a str,
     pub(crate) endpoints: &'a [Endpoint],
@@ -158,7 +160,8 @@ impl Executor<'_> {
         self.end(done).await.map(drop)
     }
 
-    /// Like [`register`](Self::register), for a relay that has a row. Returns false, and changes nothing, if the row is gone.
+    /// Like [`register`](Self::register), for a relay that has a row. Returns false, and changes nothing, if the row is gone or
+    /// has gone back in time.
     pub(in crate::store) async fn heartbeat(
         mut self,
         relay: Uuid,
@@ -166,11 +169,8 @@ impl Executor<'_> {
         forget: Duration,
     ) -> Result<bool, sqlx::Error> {
         let found = async {
-            if self
-                .change(registration.statement("heartbeat", relay))
-                .await?
-                == 0
-            {
+            let update = registration.statement("heartbeat", relay);
+            if self.change(update.bind(registration.since)).await? == 0 {
                 return Ok(false);
             }
             // The service file can be large, so it is sent only if the row lacks it.
@@ -185,10 +185,14 @@ impl Executor<'_> {
         self.end(found).await
     }
 
-    /// Whether the relay has a row, however old.
-    pub(in crate::store) async fn has_relay(self, relay: Uuid) -> Result<bool, sqlx::Error> {
+    /// Whether the relay has a row that was written at this time or later.
+    pub(in crate::store) async fn has_relay(
+        self,
+        relay: Uuid,
+        since: DbTime,
+    ) -> Result<bool, sqlx::Error> {
         let rows = self
-            .only(SQL.statement("is_registered").bind(relay))
+            .only(SQL.statement("is_registered").bind(relay).bind(since))
             .await?;
         Ok(!rows.is_empty())
     }
@@ -251,7 +255,7 @@ pub struct LiveRelay {
 }
 
 impl LiveRelay {
-    /// Returns true if the relay has this [name](crate::relay::RelayBuilder::name).
+    /// Returns true if the relay belongs to this [service](crate::docs::services).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -265,7 +269,7 @@ impl LiveRelay {
         self.name.as_deref() == Some(name)
     }
 
-    /// The relay's [name](crate::relay::RelayBuilder::name), if it has one.
+    /// The name of the relay's [service](crate::docs::services). A relay of version 0.2 may have none.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
@@ -323,7 +327,7 @@ impl LiveRelay {
 pub struct RunningBuild {
     /// The same id as [`LiveRelay::id`].
     pub id: Uuid,
-    /// The relay's [name](crate::relay::RelayBuilder::name).
+    /// The name of the relay's [service](crate::docs::services).
     pub name: Option<String>,
     /// The relay's [service file](crate::relay::RelayBuilder::service_file), exactly as it was given.
     pub service_file: Option<String>,

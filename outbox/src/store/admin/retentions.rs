@@ -1,7 +1,7 @@
 //! The retentions that services have set for the tables that they share. The longest one applies.
 //!
 //! Each service has a row in the settings, which its relays overwrite at their start. A service can therefore lower its own retention,
-//! and keeps it while it is not running. Relays of 0.1 know a single row for the inbox, which is kept at the longest retention.
+//! and keeps it while it is not running. A recorded service that has no row for the inbox counts with the default.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub(crate) enum SharedTable {
 }
 
 impl SharedTable {
-    /// The beginning of the names of its settings. For the inbox, it is also the whole name of the row that relays of 0.1 use.
+    /// The beginning of the names of its settings. For the inbox, it is also the whole name of a row without a service, which
+    /// earlier versions have written.
     pub(crate) fn setting(self) -> &'static str {
         match self {
             Self::Inbox => "inbox retention",
@@ -34,26 +35,12 @@ impl SharedTable {
     }
 }
 
-/// Identifies the relays that replace each other in a deploy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Service {
-    /// The relay's name.
-    pub(crate) name: Option<String>,
-    /// The names of its queues and sources, sorted.
-    pub(crate) serves: Vec<String>,
-}
-
-impl Service {
-    fn is_same(&self, other: &Self) -> bool {
-        match (&self.name, &other.name) {
-            (Some(name), Some(other)) => name == other,
-            // A deploy can add and remove handlers, but rarely replaces all of them.
-            _ => {
-                self.serves == other.serves
-                    || self.serves.iter().any(|it| other.serves.contains(it))
-            }
-        }
-    }
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Service {
+    /// `None` in some rows of version 0.2.
+    name: Option<String>,
+    /// Empty in new rows. Version 0.2 cannot read a row without it.
+    serves: Vec<String>,
 }
 
 /// The value of a service's row.
@@ -61,6 +48,12 @@ impl Service {
 struct Stated {
     seconds: u64,
     service: Service,
+}
+
+impl Stated {
+    fn is_of(&self, service: &str) -> bool {
+        self.service.name.as_deref() == Some(service)
+    }
 }
 
 /// The names and values of the settings that hold retentions.
@@ -73,9 +66,10 @@ impl Retentions {
         let all = self
             .of_services(table)
             .map(|(name, stated)| (seconds(stated.as_ref()), name));
-        let of_0_1 = self.of_0_1(table).map(|seconds| (seconds, table.setting()));
+        let unowned = self.without_service(table);
+        let unowned = unowned.map(|seconds| (seconds, table.setting()));
         // Of equal ones, the last is returned.
-        let (seconds, name) = of_0_1
+        let (seconds, name) = unowned
             .into_iter()
             .chain(all)
             .max_by_key(|(seconds, _)| *seconds)?;
@@ -89,43 +83,35 @@ impl Retentions {
         rows.map(|(name, value)| (name.as_str(), serde_json::from_str(value).ok()))
     }
 
-    /// The seconds in the row of 0.1, which counts only above the default.
-    fn of_0_1(&self, table: SharedTable) -> Option<u64> {
+    /// The seconds in the row without a service, which counts only above the default.
+    fn without_service(&self, table: SharedTable) -> Option<u64> {
         let (_, value) = self.0.iter().find(|(name, _)| name == table.setting())?;
         Some(value.parse().unwrap_or(FIFTY_YEARS)).filter(|seconds| *seconds > INBOX.as_secs())
     }
 
-    /// The settings to write, in this order, so that the service has this retention.
-    fn changes(&self, table: SharedTable, wanted: &Stated, relay: Uuid) -> Vec<(String, String)> {
-        let is_own = |stated: &Stated| stated.service.is_same(&wanted.service);
-        let rows: Vec<_> = self.of_services(table).collect();
-        let (own, others): (Vec<_>, Vec<_>) = rows
-            .iter()
-            .partition(|(_, stated)| stated.as_ref().is_some_and(is_own));
-        let mut changes = Vec::new();
-        if table == SharedTable::Inbox {
-            let default = INBOX.as_secs();
-            let before = rows
-                .iter()
-                .map(|(_, it)| seconds(it.as_ref()))
-                .fold(default, u64::max);
-            let after = others.iter().map(|(_, it)| seconds(it.as_ref()));
-            let after = after.fold(default.max(wanted.seconds), u64::max);
-            let stored = self.of_0_1(table).unwrap_or(default);
-            // A value that no service's row explains comes from a relay of 0.1, and is not lowered.
-            if after > stored || (after < stored && stored <= before) {
-                changes.push((table.setting().to_owned(), after.to_string()));
-            }
+    /// The retention that a service has set for the table.
+    pub(crate) fn of(&self, table: SharedTable, service: &str) -> Option<Duration> {
+        let stated = self.of_services(table).filter_map(|(_, stated)| stated);
+        let own = stated.filter(|stated| stated.is_of(service));
+        own.map(|stated| Duration::from_secs(stated.seconds)).max()
+    }
+
+    /// The names of the settings to write, so that the service has this retention.
+    fn outdated(
+        &self,
+        table: SharedTable,
+        service: &str,
+        seconds: u64,
+        relay: Uuid,
+    ) -> Vec<String> {
+        if self.of(table, service).is_none() {
+            return vec![format!("{} of {relay}", table.setting())];
         }
-        let value = serde_json::json!(wanted).to_string();
-        if own.is_empty() {
-            changes.push((format!("{} of {relay}", table.setting()), value.clone()));
-        }
-        let outdated = own
-            .iter()
-            .filter(|(_, stated)| stated.as_ref() != Some(wanted));
-        changes.extend(outdated.map(|(name, _)| ((*name).to_owned(), value.clone())));
-        changes
+        let is_outdated = |stated: &Stated| stated.is_of(service) && stated.seconds != seconds;
+        self.of_services(table)
+            .filter(|(_, stated)| stated.as_ref().is_some_and(is_outdated))
+            .map(|(name, _)| name.to_owned())
+            .collect()
     }
 }
 
@@ -147,14 +133,24 @@ impl dyn Session + '_ {
         &mut self,
         table: SharedTable,
         age: Duration,
-        service: &Service,
+        service: &str,
         relay: Uuid,
     ) -> Result<(), sqlx::Error> {
-        let wanted = Stated {
-            seconds: age.as_secs().min(FIFTY_YEARS),
-            service: service.clone(),
+        let seconds = age.as_secs().min(FIFTY_YEARS);
+        let owner = Service {
+            name: Some(service.to_owned()),
+            serves: Vec::new(),
         };
-        for (name, value) in self.retentions().await?.changes(table, &wanted, relay) {
+        let value = serde_json::json!(Stated {
+            seconds,
+            service: owner
+        })
+        .to_string();
+        for name in self
+            .retentions()
+            .await?
+            .outdated(table, service, seconds, relay)
+        {
             retry!(self.patience(), "register", async {
                 let db = self.executor(Access::Write).await?;
                 db.only(SQL.statement("set").bind(&*name).bind(&*value))

@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     Access, Admin, Executor,
+    services::ServiceEntry,
     statement::{File, sql_file},
 };
 use crate::store::{Entry, row::Columns as _};
@@ -21,24 +22,15 @@ pub(crate) struct ServedTopic<'a> {
     pub(crate) group: Option<&'a str>,
 }
 
-/// The row of a topic.
-#[derive(Debug, Clone, Default)]
+/// The row of a topic, or of a pattern.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Recorded {
     pub(crate) is_ordered: bool,
     pub(crate) has_unnamed_handler: bool,
     pub(crate) group: Option<String>,
     /// Whether a source has received the topic.
     pub(crate) is_received: bool,
-}
-
-impl ServedTopic<'_> {
-    /// Whether the topic's row lacks any of these facts.
-    pub(crate) fn is_missing_from(&self, recorded: &BTreeMap<String, Recorded>) -> bool {
-        let row = recorded.get(self.topic).cloned().unwrap_or_default();
-        (self.is_ordered && !row.is_ordered)
-            || (self.has_unnamed_handler && !row.has_unnamed_handler)
-            || (self.group.is_some() && row.group.is_none())
-    }
+    pub(crate) services: Vec<ServiceEntry>,
 }
 
 impl Admin {
@@ -79,10 +71,7 @@ impl Admin {
 impl Executor<'_> {
     /// Records these topics. Never clears a flag or changes a group. They must be sorted, so that relays that start together lock the
     /// rows in the same order and cannot deadlock.
-    pub(in crate::store) async fn record_topics(
-        self,
-        topics: &[ServedTopic<'_>],
-    ) -> Result<(), sqlx::Error> {
+    pub(super) async fn record_topics(self, topics: &[ServedTopic<'_>]) -> Result<(), sqlx::Error> {
         let rows = topics.iter().map(|served| {
             json!([
                 served.topic,
@@ -101,13 +90,16 @@ impl Executor<'_> {
     pub(in crate::store) async fn topics(self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
         let topics = rows.iter().map(|row| {
+            let topic = row.text(0)?;
+            let services = row.maybe_text(5)?.unwrap_or_default();
             let recorded = Recorded {
                 is_ordered: row.flag(1)?,
                 has_unnamed_handler: row.flag(2)?,
                 group: row.maybe_text(3)?,
                 is_received: row.flag(4)?,
+                services: ServiceEntry::read_all(&topic, &services),
             };
-            Ok((row.text(0)?, recorded))
+            Ok((topic, recorded))
         });
         topics.collect()
     }

@@ -16,10 +16,10 @@ use crate::{
         route::{Queue, Route},
     },
     store::{
-        ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
+        ALIVE, Access, Claim, Claimed, Claims, DbTime, Decide, Earlier, Executor, FanOut, FansOut,
         FirstInQueue, KeyQueue, LaneOverview, LeaseId, ListedClaims, Listing, LiveRelay,
         Notification, OrderedFanOut, Probe, Reclaimed, Recorded, Registration, Renewed,
-        ServedTopic, ServerStatus, Session, Settlement, Settles, Subscribed, Subscription,
+        ServerStatus, Session, Settlement, Settles, Started, Subscribed, Subscription,
         WatchedQueue, Watermark,
     },
 };
@@ -163,7 +163,7 @@ impl Session for Connected {
             .await
     }
 
-    async fn is_registered(&mut self, relay: Uuid) -> Result<bool, sqlx::Error> {
+    async fn is_registered(&mut self, relay: Uuid, _: DbTime) -> Result<bool, sqlx::Error> {
         self.run(|table| table.relays.contains_key(&relay)).await
     }
 
@@ -227,14 +227,12 @@ impl Session for Connected {
         self.run(|table| table.topics.clone()).await
     }
 
-    async fn record_topics(&mut self, topics: &[ServedTopic<'_>]) -> Result<(), sqlx::Error> {
+    /// The subscribers join afterwards.
+    async fn start(&mut self, decide: &Decide<'_>) -> Result<Started, sqlx::Error> {
         self.run(|table| {
-            for served in topics {
-                let row = table.topics.entry(served.topic.to_owned()).or_default();
-                row.is_ordered |= served.is_ordered;
-                row.has_unnamed_handler |= served.has_unnamed_handler;
-                row.group = served.group.map(str::to_owned);
-            }
+            let changes = decide(&table.topics)?;
+            table.topics.extend(changes.rows.clone());
+            Ok((changes, Vec::new()))
         })
         .await
     }

@@ -69,7 +69,7 @@ pub async fn explore_up_to<S: Send + Sync + 'static, T, O: PartialEq + Debug>(
         let (kit, observed) = Box::pin(scenario()).await;
         let trace = run::run(kit.relay.clone().without_state_type(), schedule).await?;
         kit.check_panics(trace.panics);
-        if trace.undelivered > 0 && !kit.allows_unrouted {
+        if trace.undelivered > 0 {
             kit.check_unrouted().await?;
         }
         let observation = Box::pin(observe(observed)).await;

@@ -13,7 +13,9 @@ async fn serves_a_relay(db: Db) {
     let stats = Outbox::default().stats(&database).await;
     assert_eq!(stats.expect("counts").routes.len(), 1);
     let recorder = Recorder::succeeding();
-    let relay = Relay::builder(&database, &TASKS).state(recorder).build();
+    let relay = Relay::builder("lab", &database, &TASKS)
+        .state(recorder)
+        .build();
     let drained = relay.await.expect("builds").drain().await;
     assert_eq!(drained.expect("drains").delivered, 1);
     db.remove().await;

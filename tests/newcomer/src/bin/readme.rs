@@ -34,7 +34,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tx.commit().await?;
 
     // `drain` delivers the due messages and returns. A service awaits `relay.run_until(shutdown)` instead.
-    let relay = Relay::builder(&pool, &ROUTER).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER).build().await?;
     println!("delivered: {}", relay.drain().await?.delivered);
     Ok(())
 }

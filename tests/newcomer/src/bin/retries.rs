@@ -47,7 +47,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tx.commit().await?;
 
     let mailer = Mailer { from: "the shop" };
-    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER)
+        .state(mailer)
+        .build()
+        .await?;
     let running = relay.spawn();
     while running.counts().delivered == 0 {
         tokio::time::sleep(Duration::from_millis(100)).await;

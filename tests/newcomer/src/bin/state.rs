@@ -41,7 +41,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // `drain` delivers the due messages and returns. A service awaits `relay.run_until(shutdown)` instead.
     let mailer = Mailer { from: "the shop" };
-    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER)
+        .state(mailer)
+        .build()
+        .await?;
     println!("delivered: {}", relay.drain().await?.delivered);
     Ok(())
 }

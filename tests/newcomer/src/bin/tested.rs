@@ -54,7 +54,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tx.commit().await?;
 
     let mailer = Mailer { from: "the shop" };
-    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER)
+        .state(mailer)
+        .build()
+        .await?;
     let running = relay.spawn();
     while running.counts().delivered == 0 {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -78,7 +81,10 @@ async fn a_busy_mail_server_is_tried_again() -> Result<(), Box<dyn std::error::E
     tx.commit().await?;
 
     let mailer = Mailer { from: "a test" };
-    let relay = Relay::builder(&pool, &ROUTER).state(mailer).build().await?;
+    let relay = Relay::builder("shop", &pool, &ROUTER)
+        .state(mailer)
+        .build()
+        .await?;
     let counts = outbox::testing::Kit::new(relay).settle().await?;
     assert_eq!((counts.failed, counts.delivered), (1, 1));
     Ok(())

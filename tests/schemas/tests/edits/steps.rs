@@ -45,7 +45,7 @@ const PRELUDE: &str = r#"
             let file = sqlx::sqlite::SqliteConnectOptions::new().filename(format!("{topic}.db")).create_if_missing(true);
             let pool = sqlx::SqlitePool::connect_with(file.journal_mode(sqlx::sqlite::SqliteJournalMode::Wal)).await.unwrap();
             outbox::migrate(&pool).await.unwrap();
-            let kit = outbox::testing::Kit::new(outbox::Relay::builder(&pool, router).state(Partner).build().await.unwrap());
+            let kit = outbox::testing::Kit::new(outbox::Relay::builder("lab", &pool, router).state(Partner).build().await.unwrap());
             for payload in payload {
                 let insert = sqlx::query("INSERT INTO outbox (topic, version, payload) VALUES (?, 2, ?)");
                 insert.bind(topic).bind(payload).execute(&pool).await.unwrap();

@@ -80,7 +80,7 @@ pub(super) async fn start(db: &Db, name: String) -> Result<String, Error> {
         name,
         db: db.clone(),
     };
-    let mut builder = each!(db, pool => Relay::builder(pool, &ROUTER))
+    let mut builder = each!(db, pool => Relay::builder("lab", pool, &ROUTER))
         .state(build)
         .backoff(Duration::from_secs(1), Duration::from_secs(2))
         .outbox(&db.outbox());

@@ -60,7 +60,7 @@ async fn run(db: &Db, started: &Started, line: &str) -> Result<String, Error> {
         }
         ["relay"] => {
             let started = started.clone();
-            let builder = each!(db, pool => Relay::builder(pool, &ROUTER))
+            let builder = each!(db, pool => Relay::builder("lab", pool, &ROUTER))
                 .state(App { started })
                 .outbox(&outbox);
             let relay = builder

@@ -42,7 +42,7 @@ async fn a_server_that_is_too_old_is_refused_by_its_version(db: Db) {
     let asked = [
         outbox::migrate(&inner.pool).await.expect_err("migrates"),
         outbox::check(&inner.pool).await.expect_err("checks"),
-        Relay::builder(&inner.pool, &TASKS)
+        Relay::builder("lab", &inner.pool, &TASKS)
             .state(Recorder::succeeding())
             .build()
             .await

@@ -265,7 +265,7 @@ async fn a_proxy_that_rejects_settings_is_treated_as_a_pooler(db: Db) {
     });
     let options = (*inner.pool.connect_options()).clone();
     let pool = sqlx::PgPool::connect_lazy_with(options.host("127.0.0.1").port(address.port()));
-    let error = outbox::Relay::builder(&pool, &TASKS)
+    let error = outbox::Relay::builder("lab", &pool, &TASKS)
         .state(Recorder::succeeding())
         .build()
         .await

@@ -46,7 +46,7 @@ async fn a_url_with_an_ignored_tls_option_is_refused() {
     outbox::connect(&format!("{url}?sslmode=require")).expect("has no ignored option");
     let database = outbox::connect(&format!("{url}?sslmode=verify-full&sslrootcert=ca.pem"))
         .expect("verifies the server");
-    let relay = Relay::builder(&database, &TASKS)
+    let relay = Relay::builder("lab", &database, &TASKS)
         .state(Recorder::succeeding())
         .listener(format!("{url}?sslmode=require&sslrootcert=ca.pem"));
     let error = relay.build().await.expect_err("refused").to_string();
@@ -89,7 +89,7 @@ async fn the_doctor_names_a_relay_that_does_not_use_tls(_: Db) {
             number: 0,
         }])
         .await;
-        let relay = Relay::builder(&pool, &TASKS).state(Recorder::succeeding());
+        let relay = Relay::builder("lab", &pool, &TASKS).state(Recorder::succeeding());
         let relay = relay.build().await.expect("builds").spawn();
         all_delivered(&db).await;
         let findings = db

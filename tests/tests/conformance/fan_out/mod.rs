@@ -2,6 +2,7 @@
 
 mod amendments;
 mod dedup_keys;
+mod enum_readers;
 mod newcomers;
 mod second_handler;
 mod subscribers;

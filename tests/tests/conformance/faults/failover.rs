@@ -57,7 +57,7 @@ impl Pair {
 
     async fn relay(&self, recorder: &Recorder) -> RelayHandle {
         let servers = outbox::connect(&self.url()).expect("a URL");
-        let builder = Relay::builder(&servers, &TASKS).state(recorder.clone());
+        let builder = Relay::builder("lab", &servers, &TASKS).state(recorder.clone());
         let builder = builder
             .listener(self.url())
             .lease(secs(4))
@@ -207,7 +207,7 @@ async fn a_relay_that_all_hosts_refuse_does_not_start(db: Db) {
         "postgres://mistyped@{host}:{port},{host}:{port}/shop"
     ))
     .expect("a URL");
-    let built = Relay::builder(&servers, &TASKS)
+    let built = Relay::builder("lab", &servers, &TASKS)
         .state(Recorder::succeeding())
         .build()
         .await;

@@ -193,7 +193,7 @@ async fn relay_of_a_role(db: &Db, recorder: &Recorder) -> (RelayHandle, String, 
             let options = options.username(&name);
             let pool =
                 MySqlPoolOptions::new().connect_lazy_with(options.disable_statement_logging());
-            let relay = Relay::builder(&pool, &TASKS)
+            let relay = Relay::builder("lab", &pool, &TASKS)
                 .state(recorder.clone())
                 .lease(secs(600));
             let relay = relay.build().await.expect("a relay").spawn();

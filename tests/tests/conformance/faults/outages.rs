@@ -86,7 +86,7 @@ async fn a_server_that_is_down_at_the_start_is_waited_for(db: Db) {
     let fresh = db.another_pool(2).await;
     let recorder = Recorder::succeeding();
     let relay = each!(fresh, pool => {
-        let relay = Relay::builder(pool, &TASKS).state(recorder.clone()).build();
+        let relay = Relay::builder("lab", pool, &TASKS).state(recorder.clone()).build();
         within(LONG, relay).await.expect("a server may still come")
     });
     let handle = relay.spawn();

@@ -168,7 +168,7 @@ async fn a_failing_credentials_function_is_retried(db: Db) {
                 .map_err(Into::into),
         )
     });
-    let builder = Relay::builder(&database, &TASKS)
+    let builder = Relay::builder("lab", &database, &TASKS)
         .state(Recorder::succeeding())
         .listener(url);
     let relay = builder.build().await.expect("builds").spawn();
@@ -202,7 +202,7 @@ async fn credentials_that_hang_for_one_host_do_not_block_another(db: Db) {
             Ok(Credentials::default())
         },
     );
-    let builder = Relay::builder(&database, &TASKS).state(Recorder::succeeding());
+    let builder = Relay::builder("lab", &database, &TASKS).state(Recorder::succeeding());
     let relay = builder.build().await.expect("builds").spawn();
     db.publish(&Task::named("task")).await;
     all_delivered(&db).await;
@@ -217,7 +217,7 @@ async fn a_read_only_host_gives_way_to_a_writable_one(db: Db) {
         .old
         .url()
         .replace('@', &format!("@127.0.0.1:{},", to_new.port()));
-    let builder = Relay::builder(&outbox::connect(&url).expect("a URL"), &TASKS);
+    let builder = Relay::builder("lab", &outbox::connect(&url).expect("a URL"), &TASKS);
     let relay = builder
         .state(Recorder::succeeding())
         .build()

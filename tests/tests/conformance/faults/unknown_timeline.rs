@@ -28,7 +28,7 @@ async fn the_primary_is_found_and_followed_without_a_timeline(_: Db) {
     let servers = outbox::connect(&old.url().replace("postgres@", &hosts)).expect("a URL");
     let stats = old.outbox().stats(&servers).await;
     stats.expect("finds the primary");
-    let relay = Relay::builder(&servers, &TASKS).state(Recorder::succeeding());
+    let relay = Relay::builder("lab", &servers, &TASKS).state(Recorder::succeeding());
     let relay = relay.build().await.expect("builds");
     old.publish(&Task::named("before")).await;
     assert_eq!(drained(&relay).await.delivered, 1);

@@ -52,7 +52,7 @@ async fn start(db: &Db, recorder: &Recorder) -> RelayHandle {
         true => db.clone(),
         false => TestRole::granted(db, &[Role::Relay]).await.db,
     };
-    let mut builder = each!(db, pool => Relay::builder(pool, &MIXED))
+    let mut builder = each!(db, pool => Relay::builder("lab", pool, &MIXED))
         .outbox(&db.outbox())
         .state(recorder.clone());
     if let Db::Postgres(_) = db {

@@ -79,7 +79,7 @@ async fn broken_replicas_step_back_from_batches_sinks_and_postponing_handlers(db
             is_broken,
             ..shared.clone()
         };
-        let builder = each!(db, pool => Relay::builder(pool, &ROUTER));
+        let builder = each!(db, pool => Relay::builder("lab", pool, &ROUTER));
         let relay = builder.state(replica).listener(db.url()).build().await;
         relays.push(relay.expect("builds").spawn());
     }

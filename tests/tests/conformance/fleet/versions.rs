@@ -59,7 +59,7 @@ fn task(key: i64, number: i64) -> OrderedTask {
 async fn lanes_move_to_the_replica_that_reads_their_version(db: Db) {
     let (recorder, mut relays) = (Recorder::succeeding(), Vec::new());
     for router in [&MIXED, &MIXED, &MIXED, &BOTH] {
-        relays.push(relay!(db, *router, recorder; name("shop")).spawn());
+        relays.push(relay!(db, *router, recorder, "shop").spawn());
     }
     lanes_have_holders(&db, 4).await;
     db.publish_all(&Vec::from_iter(

@@ -174,7 +174,7 @@ async fn the_error_of_a_decoder_is_not_logged(db: Db) {
             let by_user = [(user.to_owned(), Link(format!("/reset?token={user}")))].into();
             db.publish_to(outbox, &Links { by_user }).await;
         }
-        let relay = outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &LINKS).outbox(&sealed).build().await);
+        let relay = outbox_tests::each!(db, pool => outbox::Relay::builder("lab", pool, &LINKS).outbox(&sealed).build().await);
         assert_eq!(relay.expect("builds").drain().await.expect("drains").dead, 2);
     })
     .await;

@@ -65,7 +65,7 @@ async fn hanging_messages_delay_no_good_one_while_the_relay_has_room(db: Db) {
         });
         let forwards = forwards.expect("valid topics");
         publish("hangs", hanging).await;
-        let relay = each!(db, pool => Relay::forwarding(pool, forwards)).grace(secs(0));
+        let relay = each!(db, pool => Relay::forwarding("lab", pool, forwards)).grace(secs(0));
         let relay = relay.build().await.expect("starts").spawn();
         let have_started = async |least: usize| {
             let calls = async || broker.calls().len();

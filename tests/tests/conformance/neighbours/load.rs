@@ -148,7 +148,7 @@ async fn no_transaction_of_the_application_fails(db: Db) {
     };
     let mut relays = Vec::new();
     for _ in 0..2 {
-        let relay = each!(db, pool => Relay::builder(pool, &ROUTER))
+        let relay = each!(db, pool => Relay::builder("lab", pool, &ROUTER))
             .state(shop.clone())
             .outbox(&outbox)
             .backoff(millis(20), millis(50))

@@ -16,7 +16,7 @@ use outbox_tests::{
     readers::{self, Readers},
     recorder::{MIXED, OrderedTask, Task},
     relay,
-    team::{ALL, MAILER, Team, once},
+    team::{ALL, MAILER, PLAIN, Team, once},
     trace::listened,
     wait::{HARDLY_EVER, LONG, millis, secs},
 };
@@ -33,6 +33,7 @@ on_every_database! {
     servers: [
         a_relay_that_reconnects_to_a_reset_database_registers_before_it_claims,
         an_outage_undoes_no_unsubscribe,
+        a_relay_whose_row_is_in_the_backup_waits_for_the_subscribers_of_other_services,
     ],
     // The server's tools need a direct connection.
     direct: [a_dump_is_restored_beside_a_running_relay, a_restore_before_the_first_probe_is_noticed],
@@ -122,8 +123,9 @@ async fn a_relay_that_runs_through_a_restore_registers_before_it_delivers(db: Db
         for name in ["first", "second"] {
             restore_in_silence(&db, backup).await;
             db.publish(&Task::named(name)).await;
-            all_delivered(&db).await;
+            eventually(LONG, || subscribers(&db), |queues| queues.len() == 3).await;
         }
+        all_delivered(&db).await;
         let expected = [(); 3].map(|()| once(&["first", "second"]));
         assert_eq!(team.starts(), expected, "{backup}");
         relay.shutdown().await.expect("stops");
@@ -180,9 +182,6 @@ async fn an_outage_undoes_no_unsubscribe(db: Db) {
     is_registered(&relay).await;
     proxy.refuse();
     troubled(&relay, "").await;
-    let long_ago = db.ago(secs(3_600));
-    db.execute(&format!("UPDATE outbox_relays SET seen_at = {long_ago}"))
-        .await;
     each!(db, pool => db.outbox().unsubscribe(pool, "lab.task@search").await).expect("ends");
     let left = subscribers(&db).await;
     proxy.admit();
@@ -192,6 +191,39 @@ async fn an_outage_undoes_no_unsubscribe(db: Db) {
     assert_eq!(subscribers(&db).await, left);
     assert!(left.iter().all(|queue| !queue.contains("search")));
     relay.shutdown().await.expect("stops");
+}
+
+async fn a_relay_whose_row_is_in_the_backup_waits_for_the_subscribers_of_other_services(db: Db) {
+    let team = Team::succeeding();
+    let ((near, to_near), (far, to_far)) = (db.behind_a_proxy().await, db.behind_a_proxy().await);
+    let plain = relay!(near, PLAIN, team, "shop").spawn();
+    let mailer = relay!(far, MAILER, team, "mail").spawn();
+    db.publish(&Task::named("before")).await;
+    all_delivered(&db).await;
+    for (relay, proxy) in [(&plain, &to_near), (&mailer, &to_far)] {
+        is_registered(relay).await;
+        proxy.refuse();
+        troubled(relay, "").await;
+    }
+    // The backup is an hour old, and from before the deploy of the mailer.
+    let long_ago = db.ago(secs(3_600));
+    db.execute(&format!(
+        "DELETE FROM outbox_relays WHERE name = 'mail'; UPDATE outbox_relays SET seen_at = {long_ago}; DELETE FROM outbox_subscribers"
+    ))
+    .await;
+    db.publish(&Task::named("after")).await;
+    to_near.admit();
+    troubled(&plain, "probably restored").await;
+    to_far.admit();
+    eventually(2 * LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
+    let handled = team
+        .starts()
+        .into_iter()
+        .filter(|starts| *starts == once(&["before", "after"]));
+    assert_eq!(handled.count(), 2);
+    for relay in [plain, mailer] {
+        relay.shutdown().await.expect("stops");
+    }
 }
 
 /// The server's own programs for a dump and for running SQL, with their arguments for this database.

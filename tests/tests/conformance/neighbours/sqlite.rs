@@ -77,7 +77,7 @@ async fn a_relay_does_not_join_a_shared_cache(db: Db) {
         .expect("connects");
     // In a shared cache, a reader locks the tables that it has read, even with WAL.
     let id = db.publish(&Task::named("beside a reader")).await.id;
-    let relay = Relay::builder(&pool, &TASKS).state(Recorder::succeeding());
+    let relay = Relay::builder("lab", &pool, &TASKS).state(Recorder::succeeding());
     let relay = relay.build().await.expect("builds");
     let mut reader = pool.begin().await.expect("begins");
     reader.execute("SELECT * FROM outbox").await.expect("reads");
@@ -176,7 +176,7 @@ async fn a_program_starts_while_another_one_writes(db: Db) {
         .migrate_inbox(&pool)
         .await
         .expect("has nothing to do");
-    let relay = Relay::builder(&pool, &TASKS).state(Recorder::succeeding());
+    let relay = Relay::builder("lab", &pool, &TASKS).state(Recorder::succeeding());
     let relay = relay.store_timeout(millis(2_000)).build().await;
     let relay = relay.expect("waits for the file later").spawn();
     import.commit().await;

@@ -131,6 +131,20 @@ async fn the_kit_fails_for_unrouted_messages_unless_they_are_allowed(db: Db) {
     assert_eq!(counts, Counts::default());
     let named = Vec::from_iter(counts.unrouted.iter().map(|it| (&*it.topic, it.messages)));
     assert_eq!(named, [("lab.errand", 3), ("lab.ordered-task", 1)]);
+    let partly = strict()
+        .read_elsewhere("lab.err*")
+        .settle()
+        .await
+        .expect_err("denied")
+        .to_string();
+    assert!(
+        partly.contains("lab.ordered-task") && !partly.contains("lab.errand"),
+        "{partly}"
+    );
+    let both = strict()
+        .read_elsewhere("lab.errand")
+        .read_elsewhere("lab.ordered-task");
+    both.settle().await.expect("only reports");
     for error in [
         strict().settle().await.expect_err("denied").to_string(),
         strict().drain().await.expect_err("denied").to_string(),

@@ -48,7 +48,7 @@ async fn live_relays_are_listed_with_their_files_and_routes(db: Db) {
         outbox::router![Task => Broker, "lab.task" => Broker(subscriber = "raw")];
     let state = Broker::willing(1).state();
     let relay =
-        relay!(db, MIXED, state; name("billing"), service_file(FILE), tenants("lab.task")).spawn();
+        relay!(db, MIXED, state, "billing"; service_file(FILE), tenants("lab.task")).spawn();
     let build = with_relays(&db, 1).await.relays.remove(0);
     assert_eq!(build.name.as_deref(), Some("billing"));
     assert_eq!(build.service_file.as_deref(), Some(FILE));
@@ -125,7 +125,9 @@ async fn a_heartbeat_sends_the_file_only_if_the_row_lacks_it(db: Db) {
     let (largest, recorder) = (file_of_size(8 << 20), Recorder::succeeding());
     let mut relays = Vec::new();
     for (name, file) in [("kept", FILE), ("forgotten", &largest)] {
-        relays.push(relay!(db, TASKS, recorder; name(name), service_file(file)).spawn());
+        relays.push(
+            relay!(db, TASKS, recorder, name; shares_with("kept", "*"), service_file(file)).spawn(),
+        );
     }
     with_relays(&db, 2).await;
     db.execute(&format!(

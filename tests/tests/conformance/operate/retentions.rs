@@ -23,7 +23,8 @@ on_every_database! {
         a_relay_purges_only_the_queues_that_it_serves,
         every_service_purges_with_its_own_retention,
         the_longest_retention_applies_to_the_inbox_and_the_journal,
-        an_inbox_retention_is_shared_with_relays_of_0_1,
+        the_inbox_retentions_of_earlier_versions_still_count,
+        a_service_without_an_inbox_retention_counts_with_the_default,
         overdue_rows_that_no_relay_serves_are_reported,
     ],
 }
@@ -143,7 +144,7 @@ async fn run_service(db: &Db, serves_errands: bool, age: u64) -> [i64; 2] {
     let recorder = Recorder::succeeding();
     let (relay, columns) = match serves_errands {
         true => (
-            relay!(db, OTHER_TASKS, recorder; retention(retention)),
+            relay!(db, OTHER_TASKS, recorder, "errands"; retention(retention)),
             &[ERRAND][..],
         ),
         false => (relay!(db, TASKS, recorder; retention(retention)), &[][..]),
@@ -174,27 +175,29 @@ async fn the_longest_retention_applies_to_the_inbox_and_the_journal(db: Db) {
     assert_eq!(run_service(&db, true, 1).await, [1, 1]);
 }
 
-async fn an_inbox_retention_is_shared_with_relays_of_0_1(db: Db) {
-    shared_rows(&db, &[60, 100]).await;
-    let setting = |age: u64| format!("('inbox retention', '{}')", age * DAY);
-    let is_stored = async |age| {
-        let count = format!(
-            "SELECT count(*) FROM outbox_settings WHERE (name, value) = {}",
-            setting(age)
-        );
-        db.scalar(&count).await == 1
-    };
+async fn the_inbox_retentions_of_earlier_versions_still_count(db: Db) {
+    shared_rows(&db, &[45, 60, 100]).await;
+    let of_0_2 = format!(
+        r#"{{"seconds":{},"service":{{"name":null,"serves":["lab.task"]}}}}"#,
+        50 * DAY
+    );
     db.execute(&format!(
-        "INSERT INTO outbox_settings (name, value) VALUES {}",
-        setting(90)
+        "INSERT INTO outbox_settings (name, value) VALUES ('inbox retention', '{}'), ('inbox retention of 1', '{of_0_2}')",
+        90 * DAY
     ))
     .await;
+    assert_eq!(run_service(&db, false, 40).await[0], 2);
+    db.execute("DELETE FROM outbox_settings WHERE name = 'inbox retention'")
+        .await;
     assert_eq!(run_service(&db, false, 40).await[0], 1);
-    assert!(is_stored(90).await);
-    run_service(&db, true, 120).await;
-    assert!(is_stored(120).await);
-    assert_eq!(run_service(&db, true, 35).await[0], 0);
-    assert!(is_stored(40).await);
+}
+
+async fn a_service_without_an_inbox_retention_counts_with_the_default(db: Db) {
+    shared_rows(&db, &[2, 60]).await;
+    drop(relay!(db, OTHER_TASKS, Recorder::succeeding(), "errands"));
+    assert_eq!(run_service(&db, false, 1).await[0], 1);
+    each!(db, pool => db.outbox().forget_service(pool, "errands", "*").await).expect("forgets");
+    assert_eq!(run_service(&db, false, 1).await[0], 0);
 }
 
 async fn overdue_rows_that_no_relay_serves_are_reported(db: Db) {

@@ -131,7 +131,7 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
     change(&db, &["a"], 1..=5).await;
     let relays = [
         // Heartbeats must not depend on the lease.
-        relay!(db, TASKS, hangs; concurrency(2), prefetch(4), lease(secs(3_600)), name("tasks"), build_id("1.2\0-ü")).spawn(),
+        relay!(db, TASKS, hangs, "tasks"; concurrency(2), prefetch(4), lease(secs(3_600)), build_id("1.2\0-ü")).spawn(),
         relay!(db, ACCOUNTS, refuses).spawn(),
         relay!(db, UNNAMED, ()).spawn(),
         relay!(db, OTHERS, ()).spawn(),

@@ -135,7 +135,7 @@ async fn slow_renewals_leave_time_for_claims(db: Db) {
     let forwards = (1..=TOPICS).try_fold(Forwards::new(), |forwards, n| {
         forwards.ordered(&format!("lab.t{n}"), 1..=1, Broker::willing(1))
     });
-    let builder = each!(db, pool => Relay::forwarding(pool, forwards.expect("new topics")));
+    let builder = each!(db, pool => Relay::forwarding("lab", pool, forwards.expect("new topics")));
     let relay = builder.outbox(&db.outbox()).build().await;
     let relay = relay.expect("starts").spawn();
     let deliver_to_each_topic = async || {

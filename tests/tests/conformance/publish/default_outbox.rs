@@ -25,7 +25,7 @@ async fn the_short_forms_use_the_outbox_that_was_set(db: Db) {
     // The explicit forms are no use of the default.
     let explicit = db.outbox_builder().build().expect("valid");
     db.publish_to(&explicit, &task).await;
-    let builder = each!(db, pool => Relay::builder(pool, &TASKS)).outbox(&explicit);
+    let builder = each!(db, pool => Relay::builder("lab", pool, &TASKS)).outbox(&explicit);
     let relay = builder
         .state(recorder.clone())
         .build()
@@ -50,7 +50,7 @@ async fn the_short_forms_use_the_outbox_that_was_set(db: Db) {
         Task::publish_all([&task], &mut tx).await.expect("publishes");
         assert_eq!(testing::undelivered::<Task>(&mut tx).await.expect("reads").len(), 2);
         tx.commit().await.expect("commits");
-        Relay::builder(pool, &TASKS).state(recorder).build().await.expect("builds")
+        Relay::builder("lab", pool, &TASKS).state(recorder).build().await.expect("builds")
     });
     assert_eq!(db.scalar("SELECT count(*) FROM messages").await, 2);
     assert_eq!(
@@ -122,7 +122,7 @@ async fn the_short_form_seals_if_the_builder_says_so(db: Db) {
     tx.commit().await;
     assert_eq!(db.count("sealed").await, 1);
     let recorder = Recorder::succeeding();
-    let builder = each!(db, pool => Relay::builder(pool, &TASKS));
+    let builder = each!(db, pool => Relay::builder("lab", pool, &TASKS));
     let relay = builder
         .state(recorder.clone())
         .build()

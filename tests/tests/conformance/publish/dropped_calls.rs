@@ -62,7 +62,7 @@ async fn call(db: &Db, n: usize, tables: &str, dead: uuid::Uuid) {
         }
         CALLS.. => unreachable!("there are no more"),
         _ => {
-            let relay = Relay::builder(pool, &TASKS).state(Recorder::succeeding()).outbox(&outbox);
+            let relay = Relay::builder("lab", pool, &TASKS).state(Recorder::succeeding()).outbox(&outbox);
             drop(relay.build().await.expect("builds"));
         }
     });

@@ -151,7 +151,7 @@ static EXTRACT: outbox::Router<Seen> = outbox::router![extract; requires Extract
 async fn a_handler_can_use_a_custom_extractor(db: Db) {
     db.publish(&Extracted { n: 7 }).await;
     let seen = Seen::default();
-    let relay = each!(db, pool => Relay::builder(pool, &EXTRACT).state(seen.clone()).outbox(&db.outbox()).build().await);
+    let relay = each!(db, pool => Relay::builder("lab", pool, &EXTRACT).state(seen.clone()).outbox(&db.outbox()).build().await);
     within(LONG, relay.expect("builds").drain())
         .await
         .expect("drains");
@@ -286,7 +286,7 @@ async fn assert_is_refused_as_in_memory(url: &str) {
     outbox::migrate(&pool)
         .await
         .expect("publishing to it would work");
-    let error = Relay::builder(&pool, &TASKS)
+    let error = Relay::builder("lab", &pool, &TASKS)
         .state(Recorder::succeeding())
         .build()
         .await;

@@ -144,8 +144,7 @@ async fn decode_errors_do_not_quote_map_keys(db: Db) {
         r#"INSERT INTO outbox (topic, payload) VALUES ('by-hand.map', '{"by_card": {"4111-1111": "x"}}')"#,
     )
     .await;
-    let relay =
-        each!(db, pool => outbox::Relay::builder(pool, &MAPS).outbox(&db.outbox()).build().await);
+    let relay = each!(db, pool => outbox::Relay::builder("lab", pool, &MAPS).outbox(&db.outbox()).build().await);
     within(LONG, relay.expect("builds").drain())
         .await
         .expect("drains");
@@ -226,7 +225,7 @@ async fn a_file_that_may_only_be_read_is_refused(db: Db) {
     let pool = sqlx::SqlitePool::connect_with(options)
         .await
         .expect("opens");
-    let error = outbox::Relay::builder(&pool, &TASKS)
+    let error = outbox::Relay::builder("lab", &pool, &TASKS)
         .state(Recorder::succeeding())
         .build()
         .await;

@@ -1,9 +1,9 @@
-//! Gaps, stalls, overlapping services and orders that a source cannot keep are reported.
+//! Gaps, stalls and orders that a source cannot keep are reported, and a second service that receives a topic is refused.
 
 use outbox::{
     Router,
     relay::{Health, SourceState},
-    source::{Gap, Options, Tagged},
+    source::{Gap, Tagged},
 };
 use outbox_tests::{
     Db, Gate, each, eventually, on_every_database,
@@ -19,7 +19,7 @@ use super::{
 use crate::support::troubled;
 
 on_every_database! {
-    all: [a_gap_is_recorded_before_the_acknowledgement_and_outlasts_a_restart, two_services_with_one_topic_are_reported, a_second_service_that_receives_a_topic_is_refused],
+    all: [a_gap_is_recorded_before_the_acknowledgement_and_outlasts_a_restart, a_second_service_that_receives_a_topic_is_refused],
     sqlite: [an_empty_read_is_no_recovery, a_broker_that_withholds_its_records_degrades_the_relay, an_order_that_is_split_is_reported_at_startup],
 }
 
@@ -71,54 +71,26 @@ async fn a_gap_is_recorded_before_the_acknowledgement_and_outlasts_a_restart(db:
     relay.shutdown().await.expect("stops");
 }
 
-async fn two_services_with_one_topic_are_reported(db: Db) {
-    static FORWARDS: Router<App> =
-        outbox::router![Task => Wire; receives Task from Log(forward_back)];
-    let spawn = async |options: Options| App::new(&Log::new(options)).spawn(&db, &EARLIER).await;
-    let replicas = [spawn("billing".into()).await, spawn("billing".into()).await];
-    // A relay with the same handler belongs to the same service, for example while it moves to another broker.
-    let moved = spawn("shipping".into()).await;
-    for relay in &replicas {
-        troubled(
-            relay,
-            r#""shipping" of another relay also receives `lab.task`"#,
-        )
-        .await;
-    }
-    moved.shutdown().await.expect("stops");
-    let same_name = App::new(&Log::new("billing")).spawn(&db, &FORWARDS).await;
-    troubled(&same_name, r#""billing" of another relay"#).await;
-    same_name.shutdown().await.expect("stops");
-    for relay in replicas {
-        eventually(
-            LONG,
-            async || relay.health(),
-            |health| *health == Health::Live,
-        )
-        .await;
-        relay.shutdown().await.expect("stops");
-    }
-}
-
 async fn a_second_service_that_receives_a_topic_is_refused(db: Db) {
     static MAILER: Router<App> = outbox::router![mail; receives Task from Log];
 
     #[outbox::handler(subscriber = "mailer")]
     async fn mail(_: Task) {}
 
+    let mailer = || {
+        let builder = each!(db, pool => outbox::Relay::builder("mailer", pool, &MAILER));
+        builder
+            .outbox(&db.outbox())
+            .state(App::new(&Log::new("mailer")))
+    };
     let billing = App::new(&Log::new("billing")).spawn(&db, &EARLIER).await;
-    eventually(LONG, async || billing.is_ready(), |is_ready| *is_ready).await;
-    let refused = App::new(&Log::new("mailer"))
-        .builder(&db, &MAILER)
-        .build()
-        .await;
+    billing.shutdown().await.expect("stops");
+    let refused = mailer().build().await;
     let error = refused
         .map(drop)
         .expect_err("each record would be stored twice");
     assert!(
-        error
-            .to_string()
-            .contains(r#"receives it from the source "billing""#),
+        error.to_string().contains(r#"the service "lab" receives"#),
         "{error}"
     );
     assert_eq!(
@@ -126,11 +98,12 @@ async fn a_second_service_that_receives_a_topic_is_refused(db: Db) {
         0
     );
 
-    let log = Log::new(Options::new("mailer").shared_topics(true));
-    let mailer = App::new(&log).spawn(&db, &MAILER).await;
-    eventually(LONG, async || mailer.is_ready(), |is_ready| *is_ready).await;
-    // The other side's setting is enough.
-    billing.shutdown().await.expect("stops");
+    let mailer = mailer()
+        .shares_with("lab", "lab.task")
+        .build()
+        .await
+        .expect("builds")
+        .spawn();
     let log = Log::new("billing");
     let billing = App::new(&log).spawn(&db, &EARLIER).await;
     log.append([task("a")]);

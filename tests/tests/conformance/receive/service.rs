@@ -81,7 +81,7 @@ impl App {
         db: &Db,
         router: &Router<Self>,
     ) -> RelayBuilder<Self, HasState<Self>> {
-        let builder = each!(db, pool => Relay::builder(pool, router));
+        let builder = each!(db, pool => Relay::builder("lab", pool, router));
         builder
             .outbox(&db.outbox())
             .poll_interval(millis(50))

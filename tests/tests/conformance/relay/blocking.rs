@@ -66,7 +66,7 @@ async fn ordered_handlers_that_block_after_a_wait_lose_no_lease(db: Db) {
 /// With the default lease, a claim would reach its timeout before a renewal is late.
 async fn blocking_handlers_starve_no_statement_with_default_settings(db: Db) {
     db.publish_all(&Task::numbered(100)).await;
-    let builder = each!(db, pool => Relay::builder(pool, &MIXED));
+    let builder = each!(db, pool => Relay::builder("lab", pool, &MIXED));
     let relay = builder.state(blocking(true)).build().await;
     let counts = drained(&relay.expect("builds")).await;
     assert_eq!((counts.lease_lost, counts.delivered), (0, 100));

@@ -24,7 +24,7 @@ async fn each_topic_goes_to_its_own_sink_in_all_its_versions(db: Db) {
     };
     let forwards = forwards().expect("topics");
     let counts = each!(db, pool => {
-        let relay = Relay::forwarding(pool, forwards).outbox(&db.outbox());
+        let relay = Relay::forwarding("lab", pool, forwards).outbox(&db.outbox());
         relay.build().await.expect("a relay").drain().await
     });
     assert_eq!(counts.expect("drains").delivered, 15);
@@ -44,8 +44,8 @@ async fn a_relay_with_more_topics_replaces_one_that_runs(db: Db) {
             forwards = added.expect("a topic");
         }
         let relay = each!(db, pool => {
-            let relay = Relay::forwarding(pool, forwards).outbox(&db.outbox());
-            relay.name("billing").build().await
+            let relay = Relay::forwarding("billing", pool, forwards).outbox(&db.outbox());
+            relay.build().await
         });
         relay.expect("a relay").spawn()
     };
@@ -78,7 +78,7 @@ async fn an_invalid_forwarding_configuration_is_rejected(db: Db) {
     let error = twice.expect_err("has a sink").to_string();
     assert!(error.contains("`legacy.invoice`"), "{error}");
     let none = Forwards::<Broker>::new();
-    let empty = each!(db, pool => Relay::forwarding(pool, none).build().await);
+    let empty = each!(db, pool => Relay::forwarding("lab", pool, none).build().await);
     let error = empty.expect_err("has nothing to do").to_string();
     assert!(error.contains("no topic"), "{error}");
 }

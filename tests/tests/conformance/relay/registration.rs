@@ -32,7 +32,7 @@ async fn thousands_of_subscribers_are_registered_with_few_statements(db: Db) {
                     .expect("a new queue");
             }
         }
-        let builder = each!(proxied, pool => Relay::forwarding(pool, forwards));
+        let builder = each!(proxied, pool => Relay::forwarding("lab", pool, forwards));
         let _relay = builder.outbox(&db.outbox()).build().await.expect("starts");
         assert!(proxy.requests() < 200, "{start}: {}", proxy.requests());
         let subscribers = db.scalar("SELECT count(*) FROM outbox_subscribers").await;
@@ -71,7 +71,7 @@ async fn a_start_after_a_crash_sends_few_statements(db: Db) {
         4 * TOPICS as i64
     );
     let (proxied, proxy) = db.behind_a_proxy().await;
-    let builder = each!(proxied, pool => Relay::forwarding(pool, forwards));
+    let builder = each!(proxied, pool => Relay::forwarding("lab", pool, forwards));
     let relay = builder
         .outbox(&db.outbox())
         .poll_interval(HARDLY_EVER)

@@ -406,7 +406,7 @@ async fn a_bad_message_does_not_slow_the_good_ones(db: Db) {
 
 /// Builds a relay without the suite's short backoff.
 async fn kit_with_defaults(db: &Db, recorder: &Recorder) -> Kit<Recorder> {
-    let builder = each!(db, pool => Relay::builder(pool, &MIXED));
+    let builder = each!(db, pool => Relay::builder("lab", pool, &MIXED));
     let builder = builder.state(recorder.clone()).outbox(&db.outbox());
     Kit::new(builder.build().await.expect("starts"))
 }

@@ -107,8 +107,9 @@ static BARE: outbox::Router = outbox::router![bare; requires Bare];
 
 async fn a_router_without_state_needs_none(db: Db) {
     db.publish(&Bare {}).await;
-    let relay = each!(db, pool => Relay::builder(pool, &BARE).outbox(&db.outbox()).build().await)
-        .expect("no state is asked for");
+    let relay =
+        each!(db, pool => Relay::builder("lab", pool, &BARE).outbox(&db.outbox()).build().await)
+            .expect("no state is asked for");
     let counts = within(LONG, relay.drain()).await.expect("drains");
     assert_eq!(counts.delivered, 1);
 }
@@ -126,7 +127,7 @@ async fn an_unreachable_server_is_reported(db: Db) {
     );
 
     // An unreachable server may still come up, so a relay waits for it. It does not wait for a server that rejects it.
-    let build = Relay::builder(&pool, &BARE).build();
+    let build = Relay::builder("lab", &pool, &BARE).build();
     let relay = within(LONG, build).await.expect("a server may still come");
     let error = within(LONG, relay.drain())
         .await
@@ -138,7 +139,7 @@ async fn an_unreachable_server_is_reported(db: Db) {
     };
     let stranger = (*inner.pool.connect_options()).clone().username("stranger");
     let pool = PgPoolOptions::new().connect_lazy_with(stranger);
-    let build = Relay::builder(&pool, &BARE).build();
+    let build = Relay::builder("lab", &pool, &BARE).build();
     let error = within(LONG, build)
         .await
         .expect_err("there is no such role");
@@ -147,7 +148,7 @@ async fn an_unreachable_server_is_reported(db: Db) {
 
 async fn a_file_that_cant_be_opened_is_an_error_at_the_start(_: Db) {
     let pool = SqlitePool::connect_lazy("sqlite:///no/such/folder/outbox.db").expect("a URL");
-    let build = Relay::builder(&pool, &BARE).build();
+    let build = Relay::builder("lab", &pool, &BARE).build();
     let error = within(LONG * 2, build)
         .await
         .expect_err("there is no such folder");

@@ -70,7 +70,7 @@ async fn each_module_gets_its_own_state_sink_and_source(db: Db) {
             },
             Recording::new(),
         );
-        let mut builder = each!(db, pool => Relay::builder(pool, &APP)).state(app);
+        let mut builder = each!(db, pool => Relay::builder("lab", pool, &APP)).state(app);
         if is_recorded {
             builder = builder.record_forwards(&recording);
         }

@@ -149,7 +149,7 @@ async fn delivers_everything(db: Db) {
     let seen = Seen::default();
     let app = App { seen: seen.clone() };
     let relay = each!(db, pool => {
-        Relay::builder(pool, &ROUTER).state(app).keep_delivered(true).build().await
+        Relay::builder("lab", pool, &ROUTER).state(app).keep_delivered(true).build().await
     });
     let relay = relay.expect("a relay starts");
     within(LONG, relay.drain()).await.expect("drains");

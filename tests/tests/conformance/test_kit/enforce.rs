@@ -270,7 +270,7 @@ async fn duplicates_replacements_and_batches_count(db: Db) {
         tx.execute(TOUCH).await;
         tx.commit().await;
     }
-    let relay = each!(db, pool => outbox::Relay::builder(pool, &ROUTER)).outbox(&outbox);
+    let relay = each!(db, pool => outbox::Relay::builder("lab", pool, &ROUTER)).outbox(&outbox);
     Kit::new(relay.build().await.expect("builds"))
         .drain()
         .await

@@ -87,7 +87,7 @@ async fn start(db: &Db) -> (Kit<App>, App) {
         log: Log::new("log"),
         sink: Recording::new(),
     };
-    let relay = each!(db, pool => Relay::builder(pool, &ROUTER))
+    let relay = each!(db, pool => Relay::builder("lab", pool, &ROUTER))
         .outbox(&db.outbox())
         .state(app.clone());
     (Kit::new(relay.build().await.expect("builds")), app)

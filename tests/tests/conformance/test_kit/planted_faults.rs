@@ -99,7 +99,7 @@ async fn explore(
             is_fixed,
             charges: Arc::default(),
         };
-        let relay = each!(db, pool => Relay::builder(pool, router))
+        let relay = each!(db, pool => Relay::builder("lab", pool, router))
             .outbox(&db.outbox())
             .max_attempts(4)
             .state(app.clone());

@@ -28,7 +28,10 @@ async fn messages_of_a_facade_are_published_and_handled() {
     let app = App {
         handled: Arc::clone(&handled),
     };
-    let relay = Relay::builder(&pool, &ROUTER).state(app).build().await;
+    let relay = Relay::builder("shop", &pool, &ROUTER)
+        .state(app)
+        .build()
+        .await;
     let counts = relay.expect("a relay").drain().await.expect("drains");
     assert_eq!((counts.delivered, handled.load(Ordering::SeqCst)), (2, 7));
     std::fs::remove_dir_all(&folder).expect("removes its folder");

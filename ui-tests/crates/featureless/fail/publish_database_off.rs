@@ -9,7 +9,7 @@ async fn settle(mut tx: sqlx::SqliteTransaction<'_>) -> Result<(), outbox::Error
 }
 
 async fn relay(pool: sqlx::SqlitePool, router: outbox::Router) -> Result<(), outbox::Error> {
-    outbox::Relay::builder(&pool, &router).build().await?;
+    outbox::Relay::builder("shop", &pool, &router).build().await?;
     Ok(())
 }
 

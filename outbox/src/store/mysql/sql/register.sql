@@ -1,12 +1,12 @@
 -- name: heartbeat
--- Binds the same as `register`, and changes no row if the relay's is gone.
+-- Binds the same as `register`, and a time. Changes no row if the relay's is gone, or older than that time.
 UPDATE `outbox_relays`
 SET seen_at = UTC_TIMESTAMP(6), routes = ?2, knows = ?3, name = ?4, unavailable = ?5, host = ?6, build = ?7,
     endpoints = ?8, activity = ?9
-WHERE id = ?1;
+WHERE id = ?1 AND {{micros(seen_at)}} >= ?10;
 
 -- name: is_registered
-SELECT 1 FROM `outbox_relays` WHERE id = ?1;
+SELECT 1 FROM `outbox_relays` WHERE id = ?1 AND {{micros(seen_at)}} >= ?2;
 
 -- name: register
 INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, host, build, endpoints, activity)

@@ -1,12 +1,12 @@
 -- name: heartbeat
--- Binds the same as `register`, and changes no row if the relay's is gone.
+-- Binds the same as `register`, and a time. Changes no row if the relay's is gone, or older than that time.
 UPDATE "public"."outbox_relays"
 SET seen_at = clock_timestamp(), routes = $2::jsonb, knows = $3, name = $4, unavailable = $5::jsonb, host = $6, build = $7,
     endpoints = $8::jsonb, activity = $9::jsonb
-WHERE id = $1;
+WHERE id = $1 AND seen_at >= timestamptz 'epoch' + $10 * interval '1 microsecond';
 
 -- name: is_registered
-SELECT 1 FROM "public"."outbox_relays" WHERE id = $1;
+SELECT 1 FROM "public"."outbox_relays" WHERE id = $1 AND seen_at >= timestamptz 'epoch' + $2 * interval '1 microsecond';
 
 -- name: register
 INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity)

@@ -1,5 +1,5 @@
 -- name: list
-SELECT topic, ordered, has_unnamed_handler, order_group, received FROM "public"."outbox_topics";
+SELECT topic, ordered, has_unnamed_handler, order_group, received, services::text FROM "public"."outbox_topics";
 
 -- name: record
 -- Binds `[[topic, ordered, has_unnamed_handler, order_group], ...]`, with 0 or 1 for a flag and '' for no group. Locks the rows in that
@@ -21,3 +21,11 @@ UPDATE "public"."outbox_topics" SET order_group = NULL WHERE topic = $1 AND orde
 SELECT other.topic FROM "public"."outbox_topics" AS own
 JOIN "public"."outbox_topics" AS other ON other.order_group = own.order_group AND other.topic <> own.topic
 WHERE own.topic = $1;
+
+-- name: set_services
+-- Binds `[[topic, services], ...]`, with the entries as a text. The rows exist, and the caller has locked the row `*`.
+UPDATE "public"."outbox_topics" AS t SET services = (e->>1)::jsonb
+FROM jsonb_array_elements($1::text::jsonb) AS e WHERE t.topic = (e->>0) COLLATE "C";
+
+-- name: forget_unnamed_handler
+UPDATE "public"."outbox_topics" SET has_unnamed_handler = false WHERE topic = $1;

@@ -1,44 +1,25 @@
-//! Listing subscribers, ending subscriptions, and transferring messages between subscribers.
+//! Ends one subscription, and deletes or moves its messages.
 
-use std::{
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
-use super::{
-    bulk::{Bulk, Work},
-    pass_over::{TIMEOUT, restore},
-    standstill::{is_ordered, stand_still},
-};
+use super::entries::EntryChange;
 use crate::{
     Error, Outbox,
     error::Context as _,
-    operator::retention::Step,
+    operator::{
+        bulk::Work,
+        pass_over::{TIMEOUT, restore},
+        retention::Step,
+        standstill::{is_ordered, stand_still},
+    },
     row::route::{Queue, Route},
     store::{
-        self, Admin, Candidate, Cursor, DatabasePool, DbTime, Entry, Look, Phase, RouteCount,
-        Store, Subscribing,
+        ALIVE, Admin, Candidate, Cursor, DbTime, Entry, Look, Phase, RouteCount, Store, Subscribing,
     },
 };
-
-/// A subscriber of a topic. Each subscriber receives its own copy of every message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Subscriber {
-    /// The topic.
-    pub topic: String,
-    /// The subscriber's name; empty for the unnamed handler.
-    pub name: String,
-    /// The topic name under which the subscriber appears in statistics, dead letters and pauses, such as `orders.placed@mailer`.
-    pub place: String,
-    /// When the subscription began. The subscriber receives the messages published from then on, and some that were published
-    /// shortly before.
-    pub since: SystemTime,
-}
 
 const DOING: &str = "changing a subscriber's messages";
 
@@ -46,156 +27,8 @@ const DOING: &str = "changing a subscriber's messages";
 /// do not record the subscribers of their fan-out: replays, and rows from before table format 9.
 const JOINED: Duration = Duration::from_secs(10);
 
-impl Outbox {
-    /// Lists the subscribers of all topics, sorted by topic and name. Topics that have only a single unnamed handler are not
-    /// listed.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// for subscriber in outbox::Outbox::default().subscribers(pool).await? {
-    ///     println!("{} subscribes to {}", subscriber.name, subscriber.topic);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the tables are missing.
-    pub async fn subscribers(&self, pool: &impl DatabasePool) -> Result<Vec<Subscriber>, Error> {
-        let store = store::reach(self.prepared(), pool)?;
-        let listed = store.admin().subscribers().await;
-        let listed = listed.context("listing subscribers")?.into_iter();
-        let subscribers = listed.map(|subscribed| Subscriber {
-            place: subscribed.queue().to_string(),
-            topic: subscribed.topic,
-            name: subscribed.name,
-            since: subscribed.since.into(),
-        });
-        Ok(subscribers.collect())
-    }
-
-    /// Removes a subscriber that you have retired, such as `orders.placed@mailer`, and deletes its pending messages. Returns how
-    /// many messages were deleted.
-    ///
-    /// The subscriber's dead letters and in-flight messages are kept. A service that still has the handler subscribes again when
-    /// it starts.
-    ///
-    /// If only the unnamed handler remains, the topic goes back to having no subscribers, as after
-    /// [`unsubscribe_all`](Self::unsubscribe_all). On an ordered topic, the unnamed handler remains a subscriber.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let outbox = outbox::Outbox::default();
-    /// let waiting = outbox.unsubscribe(pool, "orders.placed@mailer").dry_run(true).await?;
-    /// println!("{waiting} messages would be deleted");
-    /// outbox.unsubscribe(pool, "orders.placed@mailer").await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`Bulk`], and [`Error::is_config`] if `subscriber` is not of the form `topic@name`.
-    pub fn unsubscribe(&self, pool: &impl DatabasePool, subscriber: &str) -> Bulk {
-        self.end(pool, subscriber, |_| Ok(Fate::Deleted))
-    }
-
-    /// Transfers a subscriber's messages to the subscriber `name` of the same topic, which replaces it. Use this when you rename
-    /// a subscriber. Returns the number of messages affected: pending messages, dead letters and retained delivered messages.
-    ///
-    /// If the new subscriber already exists, it got its own copies of the messages that were fanned out since it subscribed, so the
-    /// old subscriber's pending copies of those are deleted.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// outbox::Outbox::default().transfer(pool, "orders.placed@mailer", "post").await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`unsubscribe`](Self::unsubscribe), and [`Error::is_config`] if the topic is ordered and a relay is
-    /// delivering its messages.
-    pub fn transfer(&self, pool: &impl DatabasePool, subscriber: &str, name: &str) -> Bulk {
-        self.end(pool, subscriber, |topic| {
-            let to = format!("{topic}@{name}");
-            Error::check_subscriber(&to)?;
-            if to == subscriber {
-                return Err(Error::config(format!(
-                    "cannot transfer the messages of `{to}` to itself; name a different subscriber"
-                )));
-            }
-            Ok(Fate::HandedOver {
-                to: Queue::of_subscriber(topic, name).owned(),
-                since: None,
-            })
-        })
-    }
-
-    /// Ends all subscriptions to a topic, so that its messages go to a single unnamed handler again.
-    ///
-    /// The unnamed handler's pending copies move back to the plain topic. The undelivered copies of named subscribers are kept,
-    /// and are delivered if those subscribers subscribe again.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// outbox::Outbox::default().unsubscribe_all(pool, "orders.placed").await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`unsubscribe`](Self::unsubscribe), and [`Error::is_config`] if the topic is ordered and a relay is
-    /// delivering its messages.
-    pub fn unsubscribe_all(&self, pool: &impl DatabasePool, topic: &str) -> Bulk {
-        let checked = Error::check_topic(topic);
-        let from = Queue::of_subscriber(topic, "");
-        let work = checked.and_then(|()| self.ending(pool, from, Fate::Returned));
-        Bulk::new(work, None)
-    }
-
-    #[inline]
-    fn end(
-        &self,
-        pool: &impl DatabasePool,
-        subscriber: &str,
-        fate: impl FnOnce(&str) -> Result<Fate, Error>,
-    ) -> Bulk {
-        let checked = Error::check_subscriber(subscriber);
-        let from = Queue::parse(subscriber);
-        let fate = checked.and_then(|()| fate(from.topic));
-        let work = fate.and_then(|fate| self.ending(pool, from, fate));
-        Bulk::new(work, None)
-    }
-
-    #[inline]
-    fn ending(
-        &self,
-        pool: &impl DatabasePool,
-        from: Queue<&str>,
-        fate: Fate,
-    ) -> Result<Box<dyn Work>, Error> {
-        let entry = Entry {
-            topic: Some(from.to_string()),
-            ..self.entry("unsubscribe")
-        };
-        Ok(Box::new(Ending {
-            store: store::reach(self.prepared(), pool)?,
-            entry,
-            from: from.owned(),
-            fate,
-            left: None,
-            after: None,
-            is_rest: false,
-        }))
-    }
-}
-
 /// What happens to a subscriber's messages when its subscription ends.
-enum Fate {
+pub(super) enum Fate {
     Deleted,
     HandedOver {
         to: Queue<String>,
@@ -206,12 +39,34 @@ enum Fate {
     Returned,
 }
 
+impl Fate {
+    /// The messages go to the subscriber `to`, or are deleted.
+    pub(super) fn of(from: Queue<&str>, to: Option<&str>) -> Result<Self, Error> {
+        let Some(name) = to else {
+            return Ok(Self::Deleted);
+        };
+        Error::check_subscriber(&format!("{}@{name}", from.topic))?;
+        let to = Queue::of_subscriber(from.topic, name);
+        if to == from {
+            return Err(Error::config(format!(
+                "cannot transfer the messages of `{to}` to itself; name a different subscriber"
+            )));
+        }
+        Ok(Self::HandedOver {
+            to: to.owned(),
+            since: None,
+        })
+    }
+}
+
 /// The state of a bulk operation that ends a subscription.
-struct Ending {
+pub(super) struct Ending {
     store: Arc<dyn Store>,
     entry: Entry,
     from: Queue<String>,
     fate: Fate,
+    /// The change to the services' entries, which comes last. Until then, a build with the new name is refused.
+    entries: EntryChange,
     /// The parts of the table that remain to be scanned; `None` until the operation starts.
     left: Option<VecDeque<(Route<String>, Phase)>>,
     after: Option<Cursor>,
@@ -220,8 +75,38 @@ struct Ending {
 }
 
 impl Ending {
+    pub(super) fn new(
+        outbox: &Outbox,
+        store: Arc<dyn Store>,
+        from: Queue<&str>,
+        fate: Fate,
+    ) -> Self {
+        let name = |queue: Queue<&str>| queue.name().unwrap_or_default().to_owned();
+        let entries = EntryChange {
+            topics: from.topic.to_owned(),
+            from: (!matches!(fate, Fate::Returned)).then(|| name(from)),
+            to: match &fate {
+                Fate::HandedOver { to, .. } => Some(name(to.borrowed())),
+                _ => None,
+            },
+        };
+        Self {
+            store,
+            entry: Entry {
+                topic: Some(from.to_string()),
+                ..outbox.entry("unsubscribe")
+            },
+            from: from.owned(),
+            fate,
+            entries,
+            left: None,
+            after: None,
+            is_rest: false,
+        }
+    }
+
     /// Makes the refusals, for a dry run too. Returns whether the messages must keep their order while they move.
-    async fn check(&self) -> Result<bool, Error> {
+    pub(super) async fn check(&self) -> Result<bool, Error> {
         let admin = self.store.admin();
         let from = self.from.borrowed();
         let topic = from.topic;
@@ -236,15 +121,49 @@ impl Ending {
             if moves_in_order {
                 stand_still(admin, to.borrowed(), true).await?;
             }
-            let listed = admin.subscribers().await.context(DOING)?;
-            if listed.iter().all(|listed| listed.topic != topic) {
-                return Err(Error::config(format!(
-                    "topic `{topic}` has no subscribers; start a relay with a handler named `{}` first",
-                    to.name().unwrap_or_default()
-                )));
-            }
+            self.check_transfer().await?;
         }
         Ok(moves_in_order)
+    }
+
+    async fn check_transfer(&self) -> Result<(), Error> {
+        let admin = self.store.admin();
+        let (from, topic) = (&self.from, &self.from.topic);
+        let is_unnamed = from.name() == Some("");
+        let listed = admin.subscribers().await.context(DOING)?;
+        let row = admin
+            .topics()
+            .await
+            .context(DOING)?
+            .remove(topic)
+            .unwrap_or_default();
+        let is_known = listed.iter().any(|listed| listed.topic == *topic)
+            || row
+                .services
+                .iter()
+                .any(|entry| self.entries.concerns(entry))
+            || (is_unnamed && row.has_unnamed_handler);
+        if !is_known {
+            return Err(Error::config(format!(
+                "no service has the subscriber `{from}`; `outbox services` lists the topics and their subscribers"
+            )));
+        }
+        // A running unnamed handler would subscribe again as soon as it sees the new subscriber.
+        let relays = admin.relays(ALIVE).await.context(DOING)?;
+        let mut claims = relays.iter().flat_map(|relay| &relay.claims);
+        if is_unnamed
+            && claims.any(|route| {
+                route.queue == *from
+                    || route.queue.borrowed() == Queue::published(topic) && !row.is_ordered
+            })
+        {
+            return Err(Error::config(format!(
+                "a relay is delivering the messages of `{from}`, and would keep getting them; stop it, or deploy a build without the \
+                 handler (a killed relay counts as running for {} s)",
+                ALIVE.as_secs()
+            )));
+        }
+        Ok(())
     }
 
     /// Ends the subscription, so that fan-out adds no more copies.
@@ -457,6 +376,12 @@ impl Work for Ending {
 
     #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
-        Box::pin(self.next(limit))
+        Box::pin(async move {
+            let step = self.next(limit).await?;
+            if step.over {
+                self.entries.apply(self.store.admin()).await?;
+            }
+            Ok(step)
+        })
     }
 }
