@@ -118,6 +118,7 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
     let older = &older.clone().derived();
     let newer = &newer.clone().derived();
     let mut changes = Vec::new();
+    let mut sets = Vec::new();
     // Compare the read schemas first, because they show whether a field is optional. Then add the differences that affect only
     // writing.
     for (old, new) in [(&older.reads, &newer.reads), (&older.writes, &newer.writes)] {
@@ -133,13 +134,29 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             open: Vec::new(),
             steps: 0,
             found: Vec::new(),
+            sets: Vec::new(),
         };
         diff.schema(old, new, "");
+        sets.extend(diff.sets);
         for (path, what, edit) in diff.found {
             if !told.contains(&path) {
                 changes.push(Change::new(path, what, edit));
             }
         }
+    }
+    for (path, is_new) in sets {
+        let why = "the reader's set drops the duplicates and the order of the writer's list";
+        put(
+            &mut changes,
+            Incompatibility::new(&path, why.to_owned()),
+            |change| {
+                if is_new {
+                    &mut change.backward
+                } else {
+                    &mut change.forward
+                }
+            },
+        );
     }
     for problem in newer.rejects(older) {
         put(&mut changes, problem, |change| &mut change.backward);
@@ -206,6 +223,8 @@ struct Diff<'s> {
     open: Vec<(Value, Value)>,
     steps: usize,
     found: Vec<(String, String, Edit)>,
+    /// The paths at which one schema has a list and the other a set, and whether the set is in the new one. serde rejects neither.
+    sets: Vec<(String, bool)>,
 }
 
 impl Diff<'_> {
@@ -412,6 +431,11 @@ impl Diff<'_> {
                     ),
                     Edit::Rule,
                 )
+            } else if keyword == "uniqueItems" && type_of(old) == type_of(new) {
+                let is_set = is.is_some_and(|is| *is == true);
+                self.sets.push((path.to_owned(), is_set));
+                let kind = if is_set { "set" } else { "list" };
+                (format!("became a {kind}"), Edit::Other)
             } else if is_annotation(keyword) {
                 (format!("{keyword} changed"), Edit::Annotation)
             } else {

@@ -114,6 +114,32 @@ fn judge<O: Message, N: Message>(path: &str, old: &[O], new: &[N], expected: Bre
     assert!(at.is_some(), "no change at `{path}`:\n{told}");
 }
 
+#[test]
+#[expect(unnameable_test_items, reason = "the messages need no schema files")]
+fn a_set_loses_the_duplicates_and_the_order_of_a_list() {
+    #[outbox::message(topic = "changes.m")]
+    struct List {
+        a: Option<Vec<u32>>,
+    }
+    #[outbox::message(topic = "changes.m")]
+    struct Set {
+        a: Option<BTreeSet<u32>>,
+    }
+    let read: Set = serde_json::from_str(r#"{"a":[2,1,2]}"#).expect("it is read");
+    assert_eq!(read.a.map(Vec::from_iter), Some(vec![1, 2]));
+
+    let [list, set] = [Schema::of::<List>(), Schema::of::<Set>()].map(|it| it.expect("a schema"));
+    for (older, newer, expected) in [(&list, &set, BACKWARD), (&set, &list, FORWARD)] {
+        let changes = older.changes(newer);
+        let at_field = || changes.iter().filter(|change| change.path == "a");
+        let verdict = Breaks {
+            backward: at_field().any(|change| change.backward.is_some()),
+            forward: at_field().any(|change| change.forward.is_some()),
+        };
+        assert_eq!(verdict, expected, "{changes:?}");
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 struct Line {
     sku: String,
@@ -396,10 +422,6 @@ changes! {
     a_value_becomes_a_list at "a" breaks BOTH;
     old { pub(super) struct M { a: u32 } } writes [M { a: 1 }]
     new { pub(super) struct M { a: Vec<u32> } } writes [M { a: vec![1] }]
-
-    a_set_becomes_a_list at "a" breaks NOBODY;
-    old { pub(super) struct M { a: BTreeSet<u32> } } writes [M { a: BTreeSet::from([1]) }]
-    new { pub(super) struct M { a: Vec<u32> } } writes [M { a: vec![1, 1] }]
 
     a_tuple_grows at "a" breaks BOTH;
     old { pub(super) struct M { a: (u32, u32) } } writes [M { a: (1, 2) }]
