@@ -151,7 +151,7 @@ fn maps(root: &Value) -> Vec<(Place, BTreeSet<String>)> {
         .into_iter()
         .filter(|place| type_of(&place.schema) == Some("object"))
         .map(|place| {
-            let names = Note::of(&json!(place.schema)).key_names;
+            let names = Note::of(&json!(*place.schema)).key_names;
             (place, names)
         });
     named.filter(|(_, names)| !names.is_empty()).collect()

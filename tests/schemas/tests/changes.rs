@@ -140,6 +140,36 @@ fn a_set_loses_the_duplicates_and_the_order_of_a_list() {
     }
 }
 
+#[test]
+#[expect(unnameable_test_items, reason = "the message needs no schema file")]
+fn types_that_refer_to_each_other_are_probed_on_every_path() {
+    macro_rules! linked {
+        ($($name:ident)*) => {$(
+            #[outbox::payload]
+            #[serde(deny_unknown_fields)]
+            struct $name {
+                a: Option<Box<A>>,
+                b: Option<Box<B>>,
+                c: Option<Box<C>>,
+                #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+                flag: bool,
+            }
+        )*};
+    }
+    linked!(A B C);
+    #[outbox::message(topic = "changes.m")]
+    struct Linked {
+        first: A,
+    }
+    // The file records the omitted default once for `first`, and once for each path that repeats no link.
+    let file = Schema::of::<Linked>().expect("a schema").to_json();
+    assert_eq!(
+        file.matches(".flag\": false").count(),
+        1 + 3 + 6 + 6,
+        "{file}"
+    );
+}
+
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 struct Line {
     sku: String,

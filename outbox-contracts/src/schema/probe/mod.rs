@@ -18,14 +18,15 @@ use serde_json::{Value, json};
 
 use super::{
     Code, Custom, Schema, Terms,
-    normalize::{Normalized, normalize, type_of},
+    normalize::{Normalized, type_of},
     paths::{encloses, split},
     rules::{UNENFORCED, UNIT, Unit},
     serde_model::{Shapes, notes},
     values::{
+        forms::Described,
         limits,
         places::{self, Place},
-        sample::{LONGEST, MOST_VALUES, size, smallest},
+        sample::{LONGEST, MOST_VALUES, size},
     },
     walk,
 };
@@ -173,7 +174,7 @@ struct Prober<'s> {
 
 impl Prober<'_> {
     /// Probes each alternative of a value, and returns those that the type decodes.
-    fn value(&mut self, slot: &Place, schema: &Value) -> Vec<Place> {
+    fn value(&mut self, slot: &Place, schema: &Described<'_>) -> Vec<Place> {
         let mut places = Vec::new();
         if slot.value().is_none() {
             return places;
@@ -183,13 +184,14 @@ impl Prober<'_> {
             self.found("", Code::Unprobed);
             return places;
         }
-        let alternatives = normalize(schema, self.root);
+        let alternatives = schema.forms();
         let is_union = alternatives.len() > 1;
         let only_text = alternatives
             .iter()
-            .all(|one| matches!(type_of(one), Some("string" | "null")));
+            .all(|one| matches!(type_of(&one.schema), Some("string" | "null")));
         for one in alternatives {
-            let decoded = smallest(&one, self.root)
+            let decoded = one
+                .smallest()
                 .find_map(|value| Some(((self.decode)(&slot.with(value.clone()))?, value)));
             let Some((violated, value)) = decoded else {
                 self.found(&slot.path, Code::Unprobed);
@@ -199,9 +201,8 @@ impl Prober<'_> {
                 self.expect_valid(slot, value.clone());
             }
             let place = Place {
-                payload: slot.with(value.clone()),
                 violated,
-                ..slot.of(one)
+                ..slot.of(one, slot.with(value.clone()))
             };
             // The custom code that the written schema reveals is not used.
             if self.is_read {

@@ -1,5 +1,7 @@
 //! Records how the user's code treats a fixed set of values. A different result proves that the code has changed.
 
+use std::rc::Rc;
+
 use serde_json::{Value, json};
 
 use super::round_trip::is_scalar;
@@ -106,7 +108,9 @@ pub(in crate::schema) fn in_sample(
             && is_of(value, type_of(&place.schema)?)
             && !is_accepted(&place.payload);
         let mut place = is_needed.then(|| place.clone())?;
-        place.schema.entry("examples").or_insert(json!([value]));
+        Rc::make_mut(&mut place.schema)
+            .entry("examples")
+            .or_insert(json!([value]));
         place.variants.insert("~".to_owned(), "sample".to_owned());
         Some(Place {
             payload: sample.clone(),

@@ -28,7 +28,7 @@ impl Schema {
             paths.extend(shapes.mismatch(&written));
             let is_refused = |value| {
                 let mut alternatives = places.iter().filter(|other| other.path == place.path);
-                alternatives.all(|other| refuses(&json!(other.schema), root, value))
+                alternatives.all(|other| refuses(&json!(*other.schema), root, value))
             };
             // A generated value may itself violate a pattern, and a default that the type adds may violate any rule.
             if let [Some(given), Some(value)] =

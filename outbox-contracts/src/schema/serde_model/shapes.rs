@@ -47,6 +47,8 @@ pub(super) struct Alternative {
     pub(super) id: usize,
     /// The rules for the value itself, without those for its parts.
     pub(super) rules: Normalized,
+    /// The type in the rules, which every step through a payload reads.
+    json_type: Option<String>,
     /// The variants that the value is in. Nested and flattened enums add one each.
     pub(super) names: BTreeSet<String>,
     /// The untagged variants among them.
@@ -181,7 +183,7 @@ impl Shapes {
 
 impl Alternative {
     pub(super) fn json_type(&self) -> Option<&str> {
-        type_of(&self.rules)
+        self.json_type.as_deref()
     }
 
     pub(super) fn field(&self, name: &str) -> Option<&Field> {
@@ -290,6 +292,7 @@ impl Builder {
         self.alternatives += 1;
         Alternative {
             id: self.alternatives,
+            json_type: type_of(&schema).map(str::to_owned),
             rules: schema,
             names,
             untagged,

@@ -1,6 +1,6 @@
 //! Checks that the steps read a payload as its schema file describes it: a missing field like its default, and an alias like its field.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, rc::Rc};
 
 use serde_json::Value;
 
@@ -111,7 +111,7 @@ impl<'s> Described<'s> {
             Vec::from_iter(
                 places::in_canonical(&self.root, whole)
                     .into_iter()
-                    .map(|place| place.schema),
+                    .map(|place| Rc::unwrap_or_clone(place.schema)),
             )
         });
         let given = field.payload.pointer(field.object)?;

@@ -248,7 +248,7 @@ fn old_type(root: &Value, path: &str, suffix: &str) -> (String, String) {
         }
         _ if !is_named => return (ty, String::new()),
         [one] if one.variants.is_empty() && values(&one.schema).is_none() => {
-            return (rust_type(&json!(one.schema)), String::new());
+            return (rust_type(&json!(*one.schema)), String::new());
         }
         _ => format!("enum {name} {{ /* the earlier variants, with their serde attributes */ }}"),
     };

@@ -5,6 +5,7 @@
 //!
 //! Schema files and service files record what the type makes of these values, so a change here can make every such file out of date.
 
+pub(super) mod forms;
 pub(super) mod limits;
 pub(super) mod places;
 pub(super) mod sample;

@@ -1,14 +1,17 @@
 //! Lists the values that a schema describes, each with a small payload that contains it.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, rc::Rc};
 
 use serde_json::{Value, json};
 
-use super::sample::{MOST_VALUES, size, smallest};
+use super::{
+    forms::{Described, Form, Known},
+    sample::{MOST_VALUES, size},
+};
 use crate::schema::{
     inventory::{Variants, can_coincide},
-    normalize::{Inner, Normalized, inner_values, normalize, properties, requires, type_of},
-    paths::{DEEPEST, below, encloses, escaped, identity, is_same_place},
+    normalize::{Inner, Normalized, inner_values, properties, requires, type_of},
+    paths::{DEEPEST, below, encloses, escaped, is_same_place},
     serde_model::notes::{self, key_of},
 };
 
@@ -17,7 +20,7 @@ use crate::schema::{
 pub(in crate::schema) struct Place {
     pub(in crate::schema) path: String,
     pub(in crate::schema) variants: Variants,
-    pub(in crate::schema) schema: Normalized,
+    pub(in crate::schema) schema: Rc<Normalized>,
     /// The JSON pointer of the value in `payload`.
     pub(in crate::schema) pointer: String,
     pub(in crate::schema) payload: Value,
@@ -28,8 +31,9 @@ pub(in crate::schema) struct Place {
 }
 
 impl Place {
-    /// Returns one alternative of the value in this place.
-    pub(in crate::schema) fn of(&self, schema: Normalized) -> Self {
+    /// Returns one alternative of the value in this place, in the given payload.
+    pub(in crate::schema) fn of(&self, form: &Form<'_>, payload: Value) -> Self {
+        let schema = Rc::clone(&form.schema);
         let mut variants = self.variants.clone();
         for (name, field) in properties(&schema).filter(|(name, _)| requires(&schema, name)) {
             if let Some(tag) = field["const"].as_str() {
@@ -37,9 +41,13 @@ impl Place {
             }
         }
         Self {
+            path: self.path.clone(),
             variants,
             schema,
-            ..self.clone()
+            pointer: self.pointer.clone(),
+            payload,
+            is_decoded: false,
+            violated: self.violated.clone(),
         }
     }
 
@@ -121,6 +129,28 @@ impl Place {
         payload
     }
 
+    /// Returns the empty place of a value within this one. `key` is for a map whose notes have none.
+    fn slot(&self, inner: Inner<'_>, key: &str) -> Self {
+        let member = |key: &str| (escaped(key), self.with_field(key, Value::Null));
+        let (step, payload) = match inner {
+            Inner::Field(name) => member(name),
+            Inner::Entry { has_pattern } => {
+                let usual = if has_pattern { "1" } else { key };
+                member(key_of(&self.schema).unwrap_or(usual))
+            }
+            Inner::Index(at) => (at.to_string(), self.payload.clone()),
+            Inner::Item => ("0".to_owned(), self.with_an_item()),
+        };
+        Self {
+            path: inner.path(&self.path),
+            pointer: format!("{}/{step}", self.pointer),
+            payload,
+            variants: self.variants.clone(),
+            violated: self.violated.clone(),
+            ..Self::default()
+        }
+    }
+
     fn edited(&self, edit: impl FnOnce(&mut Value)) -> Value {
         let mut payload = self.payload.clone();
         if let Some(value) = payload.pointer_mut(&self.pointer) {
@@ -178,15 +208,19 @@ fn search(root: &Value, goal: Option<&str>, decodes: Option<Decodes<'_>>) -> Vec
         if is_done {
             return Vec::new();
         }
-        let places = Vec::from_iter(normalize(schema, root).into_iter().map(|schema| {
-            let mut place = slot.of(schema);
-            if let Some(decodes) = decodes {
-                let payloads = || smallest(&place.schema, root).map(|value| slot.with(value));
-                let decoded = payloads().find(decodes);
-                place.is_decoded = decoded.is_some();
-                place.payload = decoded.or_else(|| payloads().next()).unwrap_or_default();
+        let places = Vec::from_iter(schema.forms().iter().map(|form| {
+            let Some(decodes) = decodes else {
+                return slot.of(form, Value::Null);
+            };
+            let payloads = || form.smallest().map(|value| slot.with(value));
+            let decoded = payloads().find(decodes);
+            Place {
+                is_decoded: decoded.is_some(),
+                ..slot.of(
+                    form,
+                    decoded.or_else(|| payloads().next()).unwrap_or_default(),
+                )
             }
-            place
         }));
         found.extend_from_slice(&places);
         places
@@ -195,59 +229,44 @@ fn search(root: &Value, goal: Option<&str>, decodes: Option<Decodes<'_>>) -> Vec
 }
 
 /// Gets the empty place of a value and the value's schema. Returns the alternatives whose contents are to be visited.
-type Visit<'v> = &'v mut dyn FnMut(&Place, &Value) -> Vec<Place>;
+type Visit<'v> = &'v mut dyn FnMut(&Place, &Described<'_>) -> Vec<Place>;
 
 /// Visits each value, the outer ones first. A type that contains itself is expanded once. `key` is for a map whose notes have none.
 pub(in crate::schema) fn walk(root: &Value, key: &str, visit: Visit<'_>) {
     let mut walk = Walk {
         key,
         visit,
+        known: Known::new(root),
         open: Vec::new(),
     };
-    walk.value(root, &Place::default());
+    walk.value(root, Place::default);
 }
 
 struct Walk<'w> {
     key: &'w str,
     visit: Visit<'w>,
-    /// The schemas around the current one.
-    open: Vec<Value>,
+    known: Known<'w>,
+    /// The ids of the schemas around the current one.
+    open: Vec<usize>,
 }
 
 impl Walk<'_> {
-    fn value(&mut self, schema: &Value, slot: &Place) {
-        let identity = identity(schema);
-        if self.open.len() > DEEPEST || self.open.contains(&identity) {
+    fn value(&mut self, schema: &Value, slot: impl FnOnce() -> Place) {
+        let schema = self.known.get(schema);
+        if self.open.len() > DEEPEST || self.open.contains(&schema.id) {
             return;
         }
-        self.open.push(identity);
-        for place in (self.visit)(slot, schema) {
+        self.open.push(schema.id);
+        for place in (self.visit)(&slot(), &schema) {
             self.contents(&place);
         }
         self.open.pop();
     }
 
     fn contents(&mut self, whole: &Place) {
-        let member = |key: &str| (escaped(key), whole.with_field(key, Value::Null));
+        let key = self.key;
         for (inner, schema) in inner_values(&whole.schema) {
-            let (step, payload) = match inner {
-                Inner::Field(name) => member(name),
-                Inner::Entry { has_pattern } => {
-                    let usual = if has_pattern { "1" } else { self.key };
-                    member(key_of(&whole.schema).unwrap_or(usual))
-                }
-                Inner::Index(at) => (at.to_string(), whole.payload.clone()),
-                Inner::Item => ("0".to_owned(), whole.with_an_item()),
-            };
-            let slot = Place {
-                path: inner.path(&whole.path),
-                pointer: format!("{}/{step}", whole.pointer),
-                payload,
-                variants: whole.variants.clone(),
-                violated: whole.violated.clone(),
-                ..Place::default()
-            };
-            self.value(schema, &slot);
+            self.value(schema, || whole.slot(inner, key));
         }
     }
 }

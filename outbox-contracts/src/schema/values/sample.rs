@@ -37,7 +37,15 @@ pub(in crate::schema) fn smallest(
 ) -> impl Iterator<Item = Value> {
     FILLERS
         .into_iter()
-        .filter_map(|filler| Generator::new(root, filler).of(schema, 0))
+        .filter_map(|filler| smallest_with(schema, root, filler))
+}
+
+pub(super) fn smallest_with(
+    schema: &Normalized,
+    root: &Value,
+    filler: &'static str,
+) -> Option<Value> {
+    Generator::new(root, filler).of(schema, 0)
 }
 
 /// The smallest value of any alternative.
