@@ -80,7 +80,7 @@ def _inbox_id(value: str | uuid.UUID, name: str) -> str:
 def _record(link: _Link, statement: str, values: list[str | None]) -> _Steps[bool]:
     transaction = yield from link.enlist()
     row = [*values, os.urandom(16).hex(), transaction]
-    changed = yield from link.ask(statement, row)
+    changed = yield from link.write(statement, row)
     # In another transaction than this one, the statement writes nothing.
     if transaction is not None and not changed:
         yield from link.enlist(transaction)
@@ -88,7 +88,7 @@ def _record(link: _Link, statement: str, values: list[str | None]) -> _Steps[boo
         return bool(changed)
     found = [json.loads(answer) for answer in (yield from link.ask("received", row))]
     if not found:
-        # On MariaDB, the statement writes nothing after the transaction has ended.
+        # The row is also missing if the transaction has ended.
         yield from link.enlist(transaction)
     marks = [mark for mark in [values[2], *(answer[3] for answer in found)] if mark is not None]
     if len({mark.startswith(_VERSION_MARK) for mark in marks}) > 1:

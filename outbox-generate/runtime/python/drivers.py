@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import typing
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
@@ -15,13 +16,17 @@ from .validate import OutboxError, _write_json
 # An operation yields statements with their parameters and is sent their answers, so that it serves blocking and async drivers alike.
 type _Steps[T] = Generator[tuple[str, tuple[str, ...]], list[str], T]
 _PLACEHOLDER = re.compile(r"\?|\$1")
+_BUSY_ADAPTERS: set[int] = set()
 
 
 class NotInTransaction(OutboxError):
     """The statement would have committed by itself, so nothing was written."""
 
     def __str__(self) -> str:
-        return "no transaction is open; begin one, and pass its connection or session instead of a pool or an engine"
+        return (
+            "no transaction is open, or another task has used it during this call; begin one, pass its connection or session instead of "
+            "a pool or an engine, and await the call before the next statement"
+        )
 
 
 @dataclass(frozen=True)
@@ -36,7 +41,7 @@ class OutboxDriver:
 
 @dataclass(frozen=True)
 class AsyncOutboxDriver:
-    """Like `OutboxDriver`, for an async driver."""
+    """Like `OutboxDriver`, for an async driver. On MySQL and SQLite, it takes one call at a time."""
 
     dialect: Literal["postgres", "mysql", "sqlite"]
     run: Callable[[str, tuple[str, ...]], Awaitable[Iterable[object]]]
@@ -73,10 +78,18 @@ class _Link:
 
     def ask(self, name: str, parameter: object) -> _Steps[list[str]]:
         """Runs a named statement. Its parameter is bound as text, so that no driver encodes the JSON a second time."""
-        if f"{self.dialect}.{name}" not in _SQL:
-            raise OutboxError(f"this file has no statements for {self.dialect}; generate it with --dialect {self.dialect}")
-        sql, count = _PLACEHOLDER.subn(self.placeholder or ("?" if self.dialect == "sqlite" else "%s"), _SQL[f"{self.dialect}.{name}"])
-        return (yield sql, (_write_json(parameter),) * count)
+        return (yield self._bound(self._named(name), parameter))
+
+    def write(self, name: str, parameter: object) -> _Steps[list[str]]:
+        """Like `ask`, for an INSERT."""
+        return self.ask(name, parameter)
+
+    def peek(self, name: str, parameter: object) -> _Steps[list[str]]:
+        """Like `ask`, for a plain read on MySQL. If it is the transaction's first statement, its snapshot is discarded."""
+        yield "SAVEPOINT outbox_dedup_keys", ()
+        seen = yield from self.ask(name, parameter)
+        yield "ROLLBACK TO SAVEPOINT outbox_dedup_keys", ()
+        return seen
 
     def enlist(self, earlier: str | None = None) -> _Steps[str | None]:
         """Raises unless a transaction is open. On Postgres it returns the transaction's id, which a later statement compares."""
@@ -99,12 +112,79 @@ class _Link:
             raise NotInTransaction
         return None
 
+    def _named(self, name: str) -> str:
+        if f"{self.dialect}.{name}" not in _SQL:
+            raise OutboxError(f"this file has no statements for {self.dialect}; generate it with --dialect {self.dialect}")
+        return _SQL[f"{self.dialect}.{name}"]
 
-def _fails(sql: str, expected: str) -> _Steps[bool]:
+    def _bound(self, sql: str, parameter: object) -> tuple[str, tuple[str, ...]]:
+        sql, count = _PLACEHOLDER.subn(self.placeholder or ("?" if self.dialect == "sqlite" else "%s"), sql)
+        return sql, (_write_json(parameter),) * count
+
+
+@dataclass
+class _SharedLink(_Link):
+    """An async adapter for MySQL or SQLite, on which another task can end the transaction between any two statements.
+
+    No check before an INSERT is then enough, and neither database has a transaction id. So the call leaves a mark that a ROLLBACK removes.
+    Without that mark, the INSERT replaces its parameter by a text that is not JSON, and fails.
+    """
+
+    # Empty until the call has left its mark.
+    token: str = ""
+
+    def enlist(self, earlier: str | None = None) -> _Steps[str | None]:
+        is_marked = bool(self.token)
+        self.token = self.token or os.urandom(16).hex()
+        if self.dialect == "mysql":
+            if is_marked and (yield from _fails("RELEASE SAVEPOINT outbox_call", "does not exist")):
+                raise NotInTransaction
+            yield "SAVEPOINT outbox_call", ()
+        elif not is_marked:
+            yield "CREATE TEMP TABLE IF NOT EXISTS outbox_call (token)", ()
+            # sqlite3 would begin a transaction for a statement that starts with INSERT or REPLACE.
+            mark = f"WITH call AS (SELECT '{self.token}') REPLACE INTO temp.outbox_call (rowid, token) SELECT 1, * FROM call"
+            if (yield from _fails(mark, "no such table")):
+                raise NotInTransaction
+            yield from super().enlist()
+        elif (yield from _fails(f"SELECT json({self._if_marked('0')})", "malformed JSON", "no such table")):
+            raise NotInTransaction
+        return None
+
+    def write(self, name: str, parameter: object) -> _Steps[list[str]]:
+        sql = self._named(name)
+        if self.dialect == "mysql":
+            # Without autocommit, the transaction begins only once it uses a table. This writes no row.
+            yield self._bound(sql.replace("?", "IF(FALSE, ?, NULL)", 1), None)
+            yield from self.enlist()
+            if not (yield from _fails("SET TRANSACTION READ WRITE", "transaction is in progress")):
+                raise NotInTransaction
+        else:
+            sql = f"WITH call AS (SELECT 1) {sql}"
+        try:
+            return (yield self._bound(sql.replace("?", self._if_marked("?"), 1), parameter))
+        except Exception as error:
+            if any(symptom in str(error).lower() for symptom in ("'json_table'", "function json_table", "malformed json", "outbox_call")):
+                raise NotInTransaction from None
+            raise
+
+    def peek(self, name: str, parameter: object) -> _Steps[list[str]]:
+        # The rollback to a savepoint could undo another task's statement.
+        return self.ask(name, parameter)
+
+    def _if_marked(self, value: str) -> str:
+        # MySQL's mark is the failure of the previous statement, which fails only in a transaction. MariaDB's variable alone is not
+        # enough, because without autocommit the INSERT itself begins a transaction.
+        on_mysql = "/*!80001 @@error_count > 0 */ /*M! ROW_COUNT() = -1 AND @@in_transaction */"
+        is_marked = on_mysql if self.dialect == "mysql" else f"(SELECT token FROM temp.outbox_call) = '{self.token}'"
+        return f"CASE WHEN {is_marked} THEN {value} ELSE 'ended' END"
+
+
+def _fails(sql: str, *expected: str) -> _Steps[bool]:
     try:
         yield sql, ()
     except Exception as error:
-        if expected not in str(error):
+        if not any(text in str(error) for text in expected):
             raise
         return True
     return False
@@ -197,7 +277,7 @@ def _link_async(tx: Any) -> _Link:
             return await (await cursor.execute(sql, parameters, prepare=False)).fetchall()
 
     if isinstance(tx, AsyncOutboxDriver):
-        return _Link(tx.dialect, tx.run, tx.placeholder)
+        return (_Link if tx.dialect == "postgres" else _SharedLink)(tx.dialect, tx.run, tx.placeholder)
     if hasattr(tx, "is_in_transaction"):
         return _Link("postgres", by_asyncpg, "$1", is_open=tx.is_in_transaction())
     if hasattr(tx, "pgconn") and inspect.iscoroutinefunction(tx.commit):
@@ -231,7 +311,19 @@ async def _run_async[T](tx: object, operation: Callable[[_Link], _Steps[T]]) -> 
     if hasattr(tx, "run_sync"):
         return typing.cast(T, await tx.run_sync(_run, operation))
     link = _link_async(tx)
-    steps = operation(link)
+    if not isinstance(link, _SharedLink):
+        return await _drive(link, operation(link))
+    # Two calls would remove each other's marks. If the second one waited instead, it could begin after the transaction's end.
+    if id(tx) in _BUSY_ADAPTERS:
+        raise OutboxError("another call is using this transaction; await it first, or pass all messages to `publish_all_async`")
+    _BUSY_ADAPTERS.add(id(tx))
+    try:
+        return await _drive(link, operation(link))
+    finally:
+        _BUSY_ADAPTERS.remove(id(tx))
+
+
+async def _drive[T](link: _Link, steps: _Steps[T]) -> T:
     try:
         statement = next(steps)
         while True:

@@ -323,7 +323,8 @@ def _insert(link: _Link, chunks: list[dict[uuid.UUID, Prepared]]) -> _Steps[list
         if link.dialect == "mysql":
             ids = yield from _insert_on_mysql(link, chunk)
         else:
-            ids = yield from link.ask("insert", [message.row(str(row_id), transaction, link.dialect) for row_id, message in chunk.items()])
+            rows = [message.row(str(row_id), transaction, link.dialect) for row_id, message in chunk.items()]
+            ids = yield from link.write("insert", rows)
         # In another transaction than this one, the INSERT writes nothing.
         if transaction is not None and not ids:
             yield from link.enlist(transaction)
@@ -348,12 +349,12 @@ def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[li
     if own := [[row_id] for row_id, message in rows.items() if message.id]:
         for copy in (yield from link.ask("existing_copies", own)):
             rows.pop(json.loads(copy)[0], None)
-    returned = yield from link.ask("insert", [message.row(row_id, token, link.dialect) for row_id, message in rows.items()])
+    returned = yield from link.write("insert", [message.row(row_id, token, link.dialect) for row_id, message in rows.items()])
     written: list[str] = [row_id for row_id, carried in map(json.loads, returned) if carried == token]
     if not returned:
         written = yield from link.ask("written", [[row_id, token] for row_id in rows])
         if rows and not written:
-            # On MariaDB, the INSERT writes nothing after the transaction has ended.
+            # The rows are also missing if the transaction has ended.
             yield from link.enlist()
     yield from link.ask("untoken", [[row_id, token] for row_id in written])
     return written
@@ -364,10 +365,7 @@ def _taken_keys(link: _Link, messages: Iterable[Prepared]) -> _Steps[set[tuple[s
     keys = [[message.topic, message.dedup_key, int(message.has_period)] for message in messages if message.dedup_key is not None]
     if not keys:
         return set()
-    # If the lookup is the transaction's first statement, the rollback discards the snapshot that it has taken.
-    yield "SAVEPOINT outbox_dedup_keys", ()
-    seen = yield from link.ask("seen_by_key", keys)
-    yield "ROLLBACK TO SAVEPOINT outbox_dedup_keys", ()
+    seen = yield from link.peek("seen_by_key", keys)
     published: list[str] = []
     copies: dict[tuple[str, str], list[tuple[str, int | None]]] = {}
     for row_id, topic, key, state, subscriber, _, subscribers in map(json.loads, set(seen)):

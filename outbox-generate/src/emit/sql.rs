@@ -83,6 +83,8 @@ pub(super) fn statements(language: Language, settings: &Settings) -> Result<Stri
 ///   place of MySQL's token. For the inbox, it follows that token.
 /// * MariaDB has a variable. MySQL has none, so TypeScript queues its check right before the INSERT, which looks at the check's outcome.
 /// * On SQLite, a statement cannot tell, and TypeScript's check opens a transaction that it then rolls back.
+///
+/// Python's runtime adds a guard of its own for async adapters of MySQL and SQLite.
 fn in_transaction(insert: &str, dialect: Dialect, language: Language) -> String {
     match dialect {
         Dialect::Postgres => insert

@@ -1,8 +1,9 @@
 """Transactions, duplicates and the inbox, with each driver of the test's database."""
 
 import asyncio
+import itertools
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from datetime import timedelta
 from unittest import TestCase
@@ -14,6 +15,7 @@ from outbox import (
     Inbox,
     InvalidMessage,
     NotInTransaction,
+    OutboxDriver,
     OutboxError,
     OutboxTransaction,
     Posted,
@@ -115,6 +117,72 @@ def with_statements() -> None:
         assert ledger_posted.publish_all(plain, map(message, batch))[1000].id.version == 7
         execute(end)
         expect_stored(*stored)
+
+
+class Overtaken:
+    """An async adapter that lets other tasks run between statements. Before the statement with the given number, it runs `other`."""
+
+    def __init__(self, number: int = 0, other: str = "") -> None:
+        self.left, self.other = number, other
+        self.tx = AsyncOutboxDriver("mysql" if PARTS.scheme == "mysql" else "sqlite", self.run)
+
+    async def run(self, sql: str, parameters: tuple[str, ...]) -> Iterable[object]:
+        await asyncio.sleep(0)
+        self.left -= 1
+        if self.left == 0:
+            execute(self.other)
+        assert isinstance(plain, OutboxDriver)
+        return list(plain.run(sql, parameters))
+
+
+async def with_another_task() -> None:
+    """Another task's statement gets between any two statements of a call."""
+
+    async def publish(tx: AsyncOutboxTransaction) -> bool:
+        return not (await ledger_posted.publish_async(tx, message(KEPT))).duplicate
+
+    async def publish_once(tx: AsyncOutboxTransaction) -> bool:
+        return not (await ledger_posted.publish_async(tx, message(KEPT), id=uuid.uuid4(), dedup=("k", timedelta(days=1)))).duplicate
+
+    async def receive(tx: AsyncOutboxTransaction) -> bool:
+        return await INBOX.receive_async(tx, "a")
+
+    def take(table: str) -> int:
+        rows = len(list(execute(f"SELECT 1 FROM {table}")))
+        execute(f"DELETE FROM {table}")
+        return rows
+
+    await expect_refused_async(Overtaken().tx)
+    execute("CREATE TABLE python_work (id integer)")
+    work = "INSERT INTO python_work VALUES (1)"
+    # Without autocommit, MySQL begins the next transaction by itself.
+    for mode in ("BEGIN", "SET autocommit = 0") if PARTS.scheme == "mysql" else ("BEGIN",):
+        for other, call in itertools.product(("ROLLBACK", "COMMIT", work), (publish, publish_once, receive)):
+            for number in itertools.count(2):
+                adapter, is_written = Overtaken(number, other), False
+                execute(mode)
+                with suppress(NotInTransaction):
+                    is_written = await call(adapter.tx)
+                    assert is_written or other == "ROLLBACK"
+                is_overtaken = adapter.left <= 0
+                if other == work or not is_overtaken or mode != "BEGIN":
+                    execute("COMMIT")
+                if mode != "BEGIN":
+                    execute("SET autocommit = 1")
+                rows = take("outbox") + take("outbox_inbox")
+                assert take("python_work") == (other == work and is_overtaken), (mode, call, number)
+                assert rows == (is_written and not (other == "ROLLBACK" and is_overtaken)), (mode, other, call, number)
+                if not is_overtaken:
+                    assert is_written
+                    break
+
+    tx = Overtaken().tx
+    execute("BEGIN")
+    first, second = await asyncio.gather(publish_once(tx), publish(tx), return_exceptions=True)
+    assert first is True and "publish_all_async" in str(second)
+    assert len(await ledger_posted.publish_all_async(tx, [message(KEPT)] * 1001)) == 1001
+    execute("COMMIT")
+    assert take("outbox") == 1002
 
 
 def with_copies() -> None:
@@ -280,3 +348,5 @@ with_django()
 if PARTS.scheme == "postgres":
     with_psycopg()
     asyncio.run(with_async_drivers())
+else:
+    asyncio.run(with_another_task())
