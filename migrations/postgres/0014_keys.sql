@@ -119,6 +119,8 @@ CREATE OR REPLACE FUNCTION "public"."outbox_publish"(
 DECLARE
     broken text;
     due timestamptz;
+    -- The setting names a table, so that it does not apply to the database's other outboxes.
+    is_captured boolean := nullif(current_setting('outbox.captured', true), '')::regclass = '"public"."outbox"'::regclass;
 BEGIN
     broken := CASE
         WHEN topic IS NULL OR topic COLLATE "C" !~ '^[a-z0-9._-]+$' OR octet_length(topic) > 255
@@ -133,6 +135,8 @@ BEGIN
         WHEN dedup_window <= interval '0' THEN 'dedup_window must be positive'
         WHEN dedup_window IS NOT NULL AND id IS NULL AND dedup_key IS NULL THEN 'dedup_window needs an id or a dedup_key'
         WHEN on_expiry IS NULL OR on_expiry NOT IN ('dead', 'delete') THEN 'on_expiry must be dead or delete'
+        WHEN is_captured AND (delay > interval '0' OR expires_after IS NOT NULL OR dedup_key IS NOT NULL AND dedup_window IS NULL)
+            THEN 'change data capture reads it immediately, so it takes no delay or expires_after, and a dedup_key needs a dedup_window'
     END;
     IF broken IS NULL AND headers IS NOT NULL THEN
         SELECT CASE WHEN json_typeof(header.value) <> 'string' THEN 'the values of headers must be strings'
@@ -157,10 +161,11 @@ BEGIN
     FOR try IN 1..2 LOOP
         due := clock_timestamp() + coalesce(delay, interval '0');
         INSERT INTO "public"."outbox" ("id", "topic", "version", "key", "payload", "headers", "dedup_key", "available_at",
-            "expires_from", "expires_after_ms", "on_expiry", "dedup_window_ms")
+            "expires_from", "expires_after_ms", "on_expiry", "dedup_window_ms", "state", "settled_at")
         VALUES (id, topic, version, key, payload, headers, dedup_key, due, CASE WHEN expires_after IS NOT NULL THEN due END,
             ceil(extract(epoch FROM expires_after) * 1000), CASE WHEN expires_after IS NOT NULL THEN on_expiry END,
-            ceil(extract(epoch FROM dedup_window) * 1000))
+            ceil(extract(epoch FROM dedup_window) * 1000), CASE WHEN is_captured THEN 'delivered' ELSE 'pending' END,
+            CASE WHEN is_captured THEN due END)
         ON CONFLICT DO NOTHING;
         EXIT WHEN FOUND;
         IF try = 2 OR dedup_key IS NULL OR NOT "public"."outbox_free_key"(topic, dedup_key) THEN
@@ -168,7 +173,7 @@ BEGIN
         END IF;
     END LOOP;
 
-    IF NOT wake THEN
+    IF NOT wake OR is_captured THEN
         RETURN id;
     END IF;
     -- For another table, the library puts in that table's lock and channel.

@@ -24,6 +24,7 @@ on_every_database! {
         a_captured_message_gets_no_lane_and_no_share,
     ],
     direct: [
+        the_function_publishes_to_the_table_that_the_session_calls_captured,
         pgoutput_has_each_message_once,
         wal2json_has_each_message_once,
         a_row_filter_has_each_message_once_with_order_subscribers_and_tenants,
@@ -136,6 +137,34 @@ async fn a_captured_message_can_not_be_delayed(db: Db) {
     sooner.publish(&mut tx).await.expect("at once");
     tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 1);
+}
+
+async fn the_function_publishes_to_the_table_that_the_session_calls_captured(db: Db) {
+    let publish = |captured: &str, options: &str| {
+        let call = format!("SELECT outbox_publish('lab.task', '{{}}'{options})");
+        super::plain_sql::run(&db, &format!("SET outbox.captured = '{captured}'; {call}"))
+    };
+    for _ in 0..2 {
+        let keyed = ", key => 'k', dedup_key => 'once', dedup_window => '1 day'";
+        publish("public.outbox", keyed).expect("publishes");
+    }
+    for (captured, options, named) in [
+        ("outbox", ", delay => '1 hour'", "delay"),
+        ("outbox", ", expires_after => '1 hour'", "expires_after"),
+        ("outbox", ", dedup_key => 'k'", "dedup_window"),
+        ("outbx", "", "outbx"),
+    ] {
+        let error = publish(captured, options).expect_err(named);
+        assert!(error.contains(named), "{error}");
+    }
+    for other in ["", "outbox_topics"] {
+        publish(other, ", delay => '1 hour'").expect("publishes");
+    }
+    let delivered = db.count("state = 'delivered' AND settled_at >= available_at");
+    assert_eq!(
+        (delivered.await, db.count("state = 'pending'").await),
+        (1, 2)
+    );
 }
 
 /// Starts a server with logical replication enabled, and returns it together with a database that has an outbox.
