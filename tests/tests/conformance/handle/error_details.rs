@@ -20,6 +20,7 @@ on_every_database![
     a_detail_is_masked_and_stored_but_not_reported,
     a_detail_is_not_stored_for_a_sealed_message,
     an_error_that_quotes_a_sealed_payload_is_masked,
+    a_sealed_value_is_masked_if_it_was_escaped_regrouped_or_cut,
     the_error_of_a_decoder_is_not_logged,
 ];
 
@@ -141,6 +142,34 @@ async fn an_error_that_quotes_a_sealed_payload_is_masked(db: Db) {
             "{text}"
         );
     }
+}
+
+/// Keeps its JSON as it is, like a payload that a source has received.
+#[outbox::message(topic = "lab.person", read_elsewhere)]
+struct Person {
+    details: Box<serde_json::value::RawValue>,
+}
+
+#[outbox::handler]
+async fn greet(_: Person) -> Result<(), HandlerError> {
+    Err(HandlerError::dead_letter(
+        "refused Людмила as annsmith, with 4915112345678, 49 29 12 34 56 78 and a card ending in 9012; status 503",
+    ))
+}
+
+async fn a_sealed_value_is_masked_if_it_was_escaped_regrouped_or_cut(db: Db) {
+    static GREET: Router = outbox::router![greet];
+    let name = r"\u041b\u044e\u0434\u043c\u0438\u043b\u0430";
+    let details = format!(r#"["{name}","Ann Smith","0151 1234 5678",{CARD}]"#);
+    let details = serde_json::value::RawValue::from_string(details).expect("JSON");
+    let outbox = Keys::named("2026").outbox(&db);
+    db.publish_to(&outbox, &Person { details }).await;
+    let relay = outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &GREET).outbox(&outbox).build().await);
+    relay.expect("builds").drain().await.expect("drains");
+    assert_eq!(
+        stored_errors(&db).await,
+        "refused *** as ***, with *** and a card ending in ***; status 503\n"
+    );
 }
 
 #[outbox::message(topic = "lab.link", read_elsewhere)]
