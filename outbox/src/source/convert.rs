@@ -233,10 +233,16 @@ impl Converter {
         let needs_type =
             accepted.message.decode.is_some() || (accepted.is_ordered && key.is_none());
         if version > *accepted.versions.end() && needs_type {
-            return Err(Problem::Unrouted(format!(
-                "this build can't read version {version} of `{}`",
-                accepted.topic
-            )));
+            let topic = accepted.topic;
+            let reason = format!("this build can't read version {version} of `{topic}`");
+            // Later records of its key would overtake an unrouted one.
+            return Err(if accepted.is_ordered && key.is_some() {
+                Problem::Unreadable(format!(
+                    "{reason}; redrive it once a newer build is running"
+                ))
+            } else {
+                Problem::Unrouted(reason)
+            });
         }
         let (version, payload) = self
             .json(version, parts, accepted)

@@ -24,6 +24,7 @@ on_every_database! {
         subscribers_get_sealed_copies_that_know_their_source,
         tenants_and_expiry_apply_and_no_type_decodes_a_bad_record,
         other_encodings_are_converted_at_both_edges,
+        a_newer_version_that_needs_its_decode_function_blocks_its_key,
         a_version_that_is_no_longer_read_becomes_a_dead_letter,
         a_bad_record_keeps_its_version_and_headers_for_a_redrive,
         an_unrouted_record_is_not_overtaken_if_it_is_truncated_or_its_key_is_missing,
@@ -283,6 +284,41 @@ async fn other_encodings_are_converted_at_both_edges(db: Db) {
             .await,
         1
     );
+}
+
+async fn a_newer_version_that_needs_its_decode_function_blocks_its_key(db: Db) {
+    #[outbox::handler]
+    async fn book_euros(_: BookingV1) {}
+    fn euros(_: u32, body: &[u8]) -> Result<BookingV1, &'static str> {
+        let (account, euros) = (body[0].to_string(), 1);
+        Ok(BookingV1 { account, euros })
+    }
+    fn cents(version: u32, body: &[u8]) -> Result<Booking, &'static str> {
+        let (account, cents) = (body[0].to_string(), version.into());
+        Ok(Booking { account, cents })
+    }
+    static OLD: Router<App> =
+        outbox::router![book_euros; receives BookingV1 from Log(decode = euros)];
+    static NEW: Router<App> = outbox::router![book; receives Booking from Log(decode = cents)];
+
+    let app = App::new(&Log::new("log"));
+    let kit = app.kit(&db, &OLD, &db.outbox()).await;
+    for (id, key, version) in [("newer", 7, "2"), ("later", 7, "1"), ("other", 8, "1")] {
+        let record = Record::new(&[key][..]).id(id).key(key.to_string());
+        let record = record.topic("lab.booking").version(version);
+        kit.receive_record("log", record).await.expect("stores");
+    }
+    let counts = kit.drain().await.expect("drains");
+    assert_eq!((counts.delivered, counts.dead), (1, 1));
+    let dead = db.rows("source_id = 'newer'").await.remove(0);
+    assert!(dead.last_text().contains("version 2"), "{dead:?}");
+
+    let letters = each!(db, pool => db.outbox().dead_letters(pool));
+    letters.redrive(dead.id).await.expect("redrives");
+    let relay = app.spawn(&db, &NEW).await;
+    app.recorder.started(2).await;
+    assert_eq!(app.handled("7"), [2, 100]);
+    relay.shutdown().await.expect("stops");
 }
 
 async fn a_publication_must_filter_out_received_rows(db: Db) {
