@@ -42,6 +42,7 @@ on_every_database! {
     sqlite: [
         a_request_that_waits_too_long_for_the_pool_gets_503,
         an_upload_with_another_boundary_is_the_same_request,
+        json_with_its_fields_in_another_order_is_the_same_request,
         the_body_limit_is_that_of_axum,
         equal_requests_of_different_keys_have_different_fingerprints,
     ],
@@ -226,6 +227,29 @@ async fn an_upload_with_another_boundary_is_the_same_request(db: Db) {
     assert_eq!(upload("----Other", "a--AaB03x").await, first);
     assert_eq!(upload("----Other", "a------Other").await.0, 422);
     assert_eq!(rows(&db).await, (1, 0));
+}
+
+async fn json_with_its_fields_in_another_order_is_the_same_request(db: Db) {
+    let app = Shop::open().serve(&db).await;
+    let first = r#"{"a":[1,{"x":"é","y":null}],"b":100000000000000000000}"#;
+    let reordered = r#"{ "b": 100000000000000000000, "a": [1, {"y": null, "x": "é"}] }"#;
+    for (key, content_type) in [("a", "application/json"), ("b", "application/a+json; v=1")] {
+        for body in [first, reordered] {
+            assert_eq!(send(&app, key, content_type, body).await, ok(first));
+        }
+    }
+    for different in [
+        r#"{"a":[{"x":"é","y":null},1],"b":100000000000000000000}"#,
+        r#"{"a":[1,{"x":"é","y":null}],"b":100000000000000000001}"#,
+        r#"{"a":[1,{"x":"é"}],"y":null,"b":100000000000000000000}"#,
+        r#"{"b":0,"a":[1,{"x":"é","y":null}],"b":100000000000000000000}"#,
+        &("[".repeat(100_000) + &"]".repeat(100_000)),
+    ] {
+        assert_eq!(send(&app, "a", "application/json", different).await.0, 422);
+    }
+    assert_eq!(order(&app, "text", first).await, ok(first));
+    assert_eq!(order(&app, "text", reordered).await.0, 422);
+    assert_eq!(rows(&db).await, (3, 0));
 }
 
 async fn the_body_limit_is_that_of_axum(db: Db) {
