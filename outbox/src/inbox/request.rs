@@ -119,7 +119,7 @@ impl Request {
                 Some(content) => content.is_in(row, &key),
                 None => row.fingerprint.is_none(),
             };
-            let claim = claim(&self.inbox, &mut on, &key, content, is_same);
+            let claim = claim(&self.inbox, &mut on, &key, content, false, is_same);
             Ok(match claim.await? {
                 Claim::Won => Requested::First,
                 Claim::Running | Claim::OfUnknownClient => Requested::Running,
@@ -152,19 +152,20 @@ pub(super) enum Claim {
     OfUnknownClient,
 }
 
-/// `is_same` says whether a row was stored for this very request.
+/// `is_first` says whether the transaction has run no statement yet, and `is_same` whether a row was stored for this very request.
 pub(super) async fn claim(
     inbox: &Inbox,
     on: &mut On<'_>,
     key: &RequestKey,
     content: Option<&Content>,
+    is_first: bool,
     is_same: impl Fn(&Handled) -> bool + Send,
 ) -> Result<Claim, Error> {
     let outbox = inbox.outbox();
     let consumer = inbox.consumer;
     let prepared = outbox.prepared();
     let claim = async move {
-        let is_held = store::is_free(prepared, on, consumer, &key.row).await?;
+        let is_held = store::is_free(prepared, on, consumer, &key.row, is_first).await?;
         store::verify_on_sqlite(prepared, on).await?;
         let candidates = [std::slice::from_ref(&key.row), &key.named, &key.unnamed].concat();
         let stored = store::stored_spellings(prepared, on, consumer, &candidates).await?;

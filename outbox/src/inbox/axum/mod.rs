@@ -275,7 +275,7 @@ async fn run_once<DB: EnlistedDatabase>(
         content.is_in(row, &key)
             || (is_legacy(row) && content::at(&parts.uri, &parts, &body).is_in(row, &key))
     };
-    let is_rerun = match claim(inbox, &mut on, &key, Some(&content), is_same).await? {
+    let is_rerun = match claim(inbox, &mut on, &key, Some(&content), true, is_same).await? {
         Claim::Won => false,
         Claim::Running => return Err(Refused::RUNNING),
         Claim::OfUnknownClient => return Err(Refused::OF_UNKNOWN_CLIENT),

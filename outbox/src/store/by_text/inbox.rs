@@ -4,10 +4,10 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    super::{Dialect, On, Prepared},
+    super::{Dialect, On, Prepared, fault::LostRace},
     Worded, read,
 };
-use crate::Error;
+use crate::{Error, error::Kind};
 
 /// The existing record of a message that was already handled.
 #[derive(Debug)]
@@ -121,16 +121,36 @@ pub(crate) async fn end_request(on: &mut On<'_>) -> Result<(), Error> {
         .await
 }
 
-/// Whether no other transaction is handling the message. Returns true on databases that can't tell without waiting.
+/// Whether no other transaction is handling the message. Returns true if the database can't tell without waiting.
+///
+/// MySQL can tell only if this `is_first` in its transaction. A rollback to a savepoint releases locks only if nothing precedes it.
 pub(crate) async fn is_free(
     outbox: &Prepared,
     on: &mut On<'_>,
     consumer: &str,
     message: &str,
+    is_first: bool,
 ) -> Result<bool, Error> {
+    let sql = &outbox.by_text().is_free;
     let asked = json!([consumer, message]).to_string();
-    let free = ask(on, &outbox.by_text().is_free, &asked).await?;
-    Ok(free.as_deref() == Some("true"))
+    if on.dialect() != Dialect::Mysql {
+        return Ok(ask(on, sql, &asked).await?.as_deref() == Some("true"));
+    }
+    if is_first {
+        on.execute(ASKING_THE_INBOX, "SAVEPOINT outbox_free")
+            .await?;
+        match ask(on, sql, &asked).await {
+            Err(error) if is_locked(&error) => return Ok(false),
+            answer => answer?,
+        };
+        on.execute(ASKING_THE_INBOX, "ROLLBACK TO SAVEPOINT outbox_free")
+            .await?;
+    }
+    Ok(true)
+}
+
+fn is_locked(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Database { source, .. } if LostRace::of(source) == Some(LostRace::Lock))
 }
 
 /// Stores the consumer's result. Returns false if the consumer has not received the message.

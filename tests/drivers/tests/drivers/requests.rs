@@ -39,6 +39,7 @@ on_every_database! {
         responses_and_results_are_sealed,
         requests_stored_by_0_2_0_are_replayed,
     ],
+    servers: [a_copy_on_another_replica_gets_409_without_waiting],
     sqlite: [
         a_request_that_waits_too_long_for_the_pool_gets_503,
         an_upload_with_another_boundary_is_the_same_request,
@@ -168,6 +169,22 @@ async fn copies_of_a_running_request_get_409_without_a_connection(db: Db) {
         assert_eq!(order(&app, "key", "b").await.0, 422);
         pool.close().await;
     });
+}
+
+async fn a_copy_on_another_replica_gets_409_without_waiting(db: Db) {
+    let (other, shop) = (db.another_pool(3).await, Shop::default());
+    let app = shop.serve(&db).await;
+    let replica = Shop::open().routes(&other, &db.outbox(), HARDLY_EVER);
+    let first = tokio::spawn(order(&app, "key", "a"));
+    shop.has_started(1).await;
+    assert_eq!(order(&replica, "key", "a").await.0, 409);
+    // The first request has locked no gap of the empty table.
+    assert_eq!(order(&replica, "other", "b").await, ok("b"));
+    shop.gate.open();
+    assert_eq!(first.await.expect("ends"), ok("a"));
+    assert_eq!(order(&replica, "key", "a").await, ok("a"));
+    assert_eq!(rows(&db).await, (2, 0));
+    each!(other, pool => pool.close().await);
 }
 
 async fn a_request_that_waits_too_long_for_the_pool_gets_503(db: Db) {

@@ -369,5 +369,12 @@ ON DUPLICATE KEY UPDATE
         GREATEST(`outbox_inbox`.position, VALUES(position)), `outbox_inbox`.position);
 
 -- name: is_free
--- Always true. A check that does not wait would take a gap lock, and block other consumers' inserts.
-SELECT 'true' AS answer FROM (SELECT ? AS nothing) AS asked;
+-- Binds `[consumer, message]`. Fails if another transaction has locked the row. If there is no row, this locks the gap into which other
+-- consumers insert, so the caller must undo it.
+SELECT 'true' AS answer
+FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
+    m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
+STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
+    ON i.consumer = CONVERT(CONVERT(asked.m_consumer USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND i.message = CAST(asked.m_message AS BINARY)
+/*!80001 FOR SHARE OF i */ /*M! LOCK IN SHARE MODE */ NOWAIT;
