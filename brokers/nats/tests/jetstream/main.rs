@@ -13,7 +13,7 @@ use async_nats::jetstream::{
     stream::{Config, DiscardPolicy},
 };
 use futures_util::StreamExt as _;
-use outbox::sink::Sink as _;
+use outbox::{relay::Health, sink::Sink as _};
 use outbox_nats::Nats;
 use outbox_tests::{
     Db, Proxy, eventually,
@@ -434,11 +434,13 @@ async fn a_server_that_stops_reading_costs_no_attempt() {
     server.process.freeze();
     let relay = relay.spawn();
     let claimed = || db.count("state = 'processing'");
-    eventually(LONG, claimed, |claimed| *claimed == MANY as i64).await;
+    // Both states last for as long as the server is frozen, so a slow machine cannot miss them.
+    let is_degraded = |health: &Health| matches!(health, Health::Degraded(_));
+    eventually(LONG * 4, async || relay.health(), is_degraded).await;
     // At most one message stays in flight, as the trial that tests whether the server has recovered.
     eventually(LONG * 4, claimed, |claimed| *claimed <= 1).await;
     server.process.thaw();
-    eventually(secs(60), || db.count("state <> 'dead'"), |left| *left == 0).await;
+    forwarded(&db).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
         (counts.delivered, counts.dead),
