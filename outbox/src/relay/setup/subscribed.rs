@@ -1,7 +1,7 @@
 //! Tracks which of a relay's topics have subscribers, and registers the relay's topics and subscribers.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -193,6 +193,37 @@ impl Subscribed {
         if self.has_new_variant(connection).await {
             // Running relays must read the group again before this process publishes the variant, or later events could overtake it.
             tokio::time::sleep(GROUP_LIST_AGE).await;
+        }
+        Ok(())
+    }
+
+    /// Joins again if the tables lack one of the relay's named subscribers or order groups. Runs no statement for a relay without those.
+    ///
+    /// The cause may be a transfer as well as a restore, so the rules apply.
+    pub(crate) async fn join_if_unlisted(&self, connection: &mut Connection) -> Result<(), Error> {
+        let mut is_unlisted = false;
+        if self.has_names() {
+            let listed = with_session!(connection, "listing subscribers", |session| session
+                .subscribers())?;
+            let listed = BTreeSet::from_iter(listed.iter().map(|one| (&*one.topic, &*one.name)));
+            let mut named = self
+                .handlers
+                .iter()
+                .filter(|handler| !handler.name.is_empty());
+            is_unlisted = named.any(|handler| !listed.contains(&(handler.topic, handler.name)));
+        }
+        if self.start.grouped().next().is_some() {
+            let recorded = read_topics(connection).await?;
+            is_unlisted |= self
+                .start
+                .grouped()
+                .any(|topic| recorded.get(topic).is_none_or(|row| row.group.is_none()));
+        }
+        if is_unlisted {
+            tracing::warn!(
+                "the tables lack subscribers or order groups of this relay, so they were probably reset or restored; registering those again"
+            );
+            self.join(connection, Rules::Apply).await?;
         }
         Ok(())
     }

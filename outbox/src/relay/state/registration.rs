@@ -9,6 +9,9 @@
 //!
 //! Each heartbeat finds out whether the row is current, at no extra cost. The tasks also look for it before they claim, after any sign of a
 //! reset: an interrupted connection, a failed statement, a lost lane, or a topic that has lost subscribers.
+//!
+//! A drain has no row, and neither has an idle one of many outboxes. Each of their runs therefore compares the tables with the relay's own
+//! subscribers and groups before it claims. Like a restart, that undoes an `unsubscribe` of a handler that the relay still has.
 
 use std::{
     sync::{
@@ -24,6 +27,7 @@ use super::context::RunContext;
 use crate::{
     Error,
     relay::{
+        Mode,
         connection::{Connection, with_session},
         setup::{served::Part, services::Rules},
         support::locked,
@@ -49,6 +53,8 @@ pub(crate) struct RegistrationState {
     since: Mutex<DbTime>,
     /// After a restore, the time until which the relay claims nothing.
     held_until: Mutex<Option<Instant>>,
+    /// Whether the run has compared the tables with the relay's subscribers and groups.
+    has_compared: AtomicBool,
     /// Counts the reasons for a check, apart from the interruptions of connections.
     requests: AtomicU64,
     /// How many reasons of both kinds the checks have settled.
@@ -149,6 +155,11 @@ impl RunContext {
     /// Looks for the relay's row, if there is a reason to.
     pub(crate) async fn join_if_restored(&self, connection: &mut Connection) -> Result<(), Error> {
         let state = &self.registration;
+        let follows_a_pause = self.mode == Mode::Drain || self.setup.one_of_many.is_some();
+        if follows_a_pause && !state.has_compared.load(SeqCst) {
+            Box::pin(self.setup.subscribed.join_if_unlisted(connection)).await?;
+            state.has_compared.store(true, SeqCst);
+        }
         if !state.has_row() {
             return Ok(());
         }

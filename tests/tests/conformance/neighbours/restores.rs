@@ -7,7 +7,7 @@ use std::{
 
 use outbox::{
     Router,
-    relay::{Health, RelayHandle, Retention},
+    relay::{Health, Outboxes, RelayHandle, Retention},
 };
 use outbox_tests::{
     Db, Recorder,
@@ -28,6 +28,8 @@ on_every_database! {
         a_relay_registers_its_subscribers_and_groups_again_after_a_reset,
         a_relay_that_runs_through_a_restore_registers_before_it_delivers,
         a_relay_that_runs_through_a_restore_registers_before_it_delivers_in_order,
+        a_drain_registers_again_after_a_restore,
+        an_idle_one_of_many_outboxes_registers_again_after_a_restore,
         released_lanes_and_locks_stay_free_when_the_clock_is_set_back,
     ],
     servers: [
@@ -130,6 +132,35 @@ async fn a_relay_that_runs_through_a_restore_registers_before_it_delivers(db: Db
         assert_eq!(team.starts(), expected, "{backup}");
         relay.shutdown().await.expect("stops");
     }
+}
+
+async fn a_drain_registers_again_after_a_restore(db: Db) {
+    let team = Team::succeeding();
+    let relay = relay!(db, WITH_GROUP, team);
+    for backup in BACKUPS {
+        restore_in_silence(&db, backup).await;
+        db.publish(&Task::named(backup)).await;
+        drained(&relay).await;
+    }
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&BACKUPS)));
+    db.execute("DELETE FROM outbox_topics").await;
+    drained(&relay).await;
+    let grouped = "SELECT count(*) FROM outbox_topics WHERE order_group = 'door'";
+    assert_eq!(db.scalar(grouped).await, 2);
+}
+
+async fn an_idle_one_of_many_outboxes_registers_again_after_a_restore(db: Db) {
+    let team = Team::succeeding();
+    let relay = relay!(db, ALL, team; outboxes([Outboxes::table("outbox")])).spawn();
+    db.publish(&Task::named("first")).await;
+    all_delivered(&db).await;
+    let working = "SELECT count(*) FROM outbox_relays";
+    eventually(LONG, || db.scalar(working), |relays| *relays == 0).await;
+    restore_in_silence(&db, BACKUPS[0]).await;
+    db.publish(&Task::named("later")).await;
+    all_delivered(&db).await;
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&["first", "later"])));
+    relay.shutdown().await.expect("stops");
 }
 
 async fn a_restore_before_the_first_probe_is_noticed(db: Db) {

@@ -188,6 +188,13 @@ impl Start {
         changes
     }
 
+    /// The topics whose message types name an order group.
+    pub(super) fn grouped(&self) -> impl Iterator<Item = &'static str> {
+        self.topics
+            .iter()
+            .filter_map(|(name, topic)| topic.group().map(|_| *name))
+    }
+
     /// Fails if the database has one of the relay's topics in another order group.
     fn check_groups(&self, recorded: &Topics) -> Result<(), Error> {
         for (&name, topic) in &self.topics {
