@@ -13,7 +13,10 @@ pub(super) const GROUPS: [(&str, &str); 8] = [
     ("Inspect", "stats show find journal"),
     ("Operate", "dead cancel reschedule pause resume purge erase"),
     ("Ordered topics", "keys pass-over unorder ungroup"),
-    ("Subscribers", "subscribers unsubscribe replay"),
+    (
+        "Services and subscribers",
+        "services subscribers unsubscribe replay",
+    ),
     ("Contracts", "check describe catalogue"),
     ("Other languages", "generate plain-sql"),
 ];

@@ -61,13 +61,16 @@ impl<'c> Server<'c> {
 
     /// Stores the patterns, and starts forwarding the topics that are in the table.
     pub(crate) async fn start(&mut self) -> Result<(), Failure> {
-        let plan = self.scan().await?;
+        let (scan, plan) = self.scan().await?;
         assemble::check_persistence(self.config).await?;
         if plan.forwards.is_empty() {
             let samples = assemble::without_topics(self.database, self.config)?;
             drop(samples.build().await.map_err(assemble::refusal)?);
         }
-        self.follow(&plan, false).await
+        self.follow(&plan, false).await?;
+        // If the start is refused, the advice of these warnings would contradict the error's.
+        self.warn_of_left(&scan);
+        Ok(())
     }
 
     /// Runs until `stop` completes.
@@ -106,7 +109,8 @@ impl<'c> Server<'c> {
 
     /// Scans for new topics.
     async fn look(&mut self) -> Result<(), Failure> {
-        let plan = self.scan().await?;
+        let (scan, plan) = self.scan().await?;
+        self.warn_of_left(&scan);
         self.follow(&plan, true).await
     }
 
@@ -136,11 +140,10 @@ impl<'c> Server<'c> {
         }
     }
 
-    async fn scan(&mut self) -> Result<Plan<'c>, Failure> {
+    async fn scan(&mut self) -> Result<(Scan, Plan<'c>), Failure> {
         let scan = Scan::of(self.database, &self.config.patterns).await;
         self.status.scanned(scan.is_ok());
         let scan = scan?;
-        self.warn_of_left(&scan);
         for topic in scan.received.difference(&self.received) {
             tracing::info!(
                 topic,
@@ -148,8 +151,8 @@ impl<'c> Server<'c> {
             );
         }
         let plan = plan(self.config, &scan);
-        self.received = scan.received;
-        Ok(plan)
+        self.received.clone_from(&scan.received);
+        Ok((scan, plan))
     }
 
     /// Starts a new relay if the plan changes the forwarded topics. Topics that are already forwarded are kept even if they have no

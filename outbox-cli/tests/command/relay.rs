@@ -53,13 +53,22 @@ pub(crate) type Received = Arc<Mutex<Vec<(String, String)>>>;
 /// Writes a relay's file. Its service is `forwarder`, unless the text names another.
 pub(crate) fn config(text: &str) -> tempfile::NamedTempFile {
     const NAME: &str = "name = 'forwarder'\n";
-    match text.split_once("[relay]\n") {
-        Some((_, rest)) if rest.lines().any(|line| line.trim().starts_with("name = ")) => {
-            file(text)
-        }
-        Some((before, rest)) => file(&format!("{before}[relay]\n{NAME}{rest}")),
-        None => file(&format!("{text}\n[relay]\n{NAME}")),
+    let Some(start) = text.find("[relay]") else {
+        return file(&format!("{text}\n[relay]\n{NAME}"));
+    };
+    // At the end of its table, the name moves none of that table's lines.
+    let next_table = regex::Regex::new(r"\n *\[").expect("a pattern");
+    let end = next_table
+        .find_at(text, start)
+        .map_or(text.len(), |found| found.start());
+    if text[start..end]
+        .lines()
+        .any(|line| line.trim().starts_with("name = "))
+    {
+        return file(text);
     }
+    let (before, after) = text.split_at(end);
+    file(&format!("{before}\n{}{after}", NAME.trim_end()))
 }
 
 pub(crate) fn file(text: &str) -> tempfile::NamedTempFile {

@@ -164,7 +164,7 @@ async fn a_sealed_value_is_masked_if_it_was_escaped_regrouped_or_cut(db: Db) {
     let details = serde_json::value::RawValue::from_string(details).expect("JSON");
     let outbox = Keys::named("2026").outbox(&db);
     db.publish_to(&outbox, &Person { details }).await;
-    let relay = outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &GREET).outbox(&outbox).build().await);
+    let relay = outbox_tests::each!(db, pool => outbox::Relay::builder("lab", pool, &GREET).outbox(&outbox).build().await);
     relay.expect("builds").drain().await.expect("drains");
     assert_eq!(
         stored_errors(&db).await,
