@@ -16,7 +16,9 @@ pub async fn publish(order: Order, tx: &mut PgConnection) -> Result {
 
 pub async fn deliver(pool: PgPool) -> Result {
     outbox::migrate(&pool).await?;
-    let relay = outbox::Relay::builder("bench", &pool, &ROUTER).build().await?;
+    let relay = outbox::Relay::builder("bench", &pool, &ROUTER)
+        .build()
+        .await?;
     relay.run_until(std::future::pending()).await?;
     Ok(())
 }
