@@ -197,6 +197,7 @@ fn no_program_has_hidden_lines() {
         for block in blocks.filter(|block| block.starts_with("rust")) {
             let hidden = block
                 .lines()
+                .map(str::trim_start)
                 .find(|line| line.starts_with("# ") || *line == "#");
             assert_eq!(hidden, None, "{}", page.name());
         }

@@ -130,10 +130,14 @@ async fn a_heartbeat_sends_the_file_only_if_the_row_lacks_it(db: Db) {
         );
     }
     with_relays(&db, 2).await;
-    db.execute(&format!(
-        "DELETE FROM outbox_relays WHERE name = 'forgotten'; UPDATE outbox_relays SET service_file = 'untouched', seen_at = {}",
-        db.ago(secs(60))
-    )).await;
+    db.execute("DELETE FROM outbox_relays WHERE name = 'forgotten'")
+        .await;
+    db.execute(
+        "UPDATE outbox_relays SET service_file = 'untouched', host = 'stale' WHERE name = 'kept'",
+    )
+    .await;
+    let without_heartbeat = "SELECT count(*) FROM outbox_relays WHERE host = 'stale'";
+    eventually(LONG, || db.scalar(without_heartbeat), |rows| *rows == 0).await;
     for build in with_relays(&db, 2).await.relays {
         let expected = match build.name.as_deref() {
             Some("kept") => "untouched",
