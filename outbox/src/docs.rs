@@ -118,7 +118,7 @@ page!(how_it_works, "start/how-it-works.md", needs [], api
 page!(running_relays, "operate/running-relays.md", needs ["postgres"], api
     "[`Relay`](crate::Relay), [`RelayBuilder`](crate::relay::RelayBuilder), [`RelayHandle`](crate::relay::RelayHandle), \
      [`Health`](crate::relay::Health)");
-page!(services, "operate/services.md", needs [], api
+page!(services, "operate/services.md", needs ["postgres"], api
     "[`Relay::builder`](crate::Relay::builder), [`RelayBuilder::shares_with`](crate::relay::RelayBuilder::shares_with), \
      [`Outbox::services`](crate::Outbox::services), [`Outbox::transfer`](crate::Outbox::transfer)");
 page!(many_outboxes, "operate/many-outboxes.md", needs ["postgres"], api
