@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicI64, Ordering::SeqCst},
     },
 };
 
@@ -233,17 +233,16 @@ async fn the_steps_of_the_manual_keep_every_message_and_its_order(db: Db) {
     const KEYS: [&str; 3] = ["a", "b", "c"];
 
     let (mailer, shipped, outbox) = (Mailer(Arc::default()), Recorder::succeeding(), db.outbox());
-    let is_over = AtomicBool::new(false);
+    let (is_over, round) = (AtomicBool::new(false), AtomicI64::new(0));
     let traffic = async {
-        let mut rounds = 0;
         while !is_over.load(SeqCst) {
             for key in KEYS {
-                publish(&db, key, rounds).await;
+                publish(&db, key, round.load(SeqCst)).await;
             }
-            rounds += 1;
+            round.fetch_add(1, SeqCst);
             tokio::time::sleep(millis(40)).await;
         }
-        rounds
+        round.load(SeqCst)
     };
     let transfer =
         async |from: &str, to: &str| each!(db, pool => outbox.transfer(pool, from, to).await);
@@ -280,6 +279,7 @@ async fn the_steps_of_the_manual_keep_every_message_and_its_order(db: Db) {
 
         // Add a service, which keeps fanning out during the rename.
         let ships = relay!(db, new::SHIPS, shipped, "shipping").spawn();
+        let joined_in = round.load(SeqCst);
         shipped.started(3).await;
         stop([old]).await;
         eventually(
@@ -309,16 +309,19 @@ async fn the_steps_of_the_manual_keep_every_message_and_its_order(db: Db) {
         each!(db, pool => outbox.forget_service(pool, "shop", "*").await).expect("forgets");
         each!(db, pool => outbox.unsubscribe(pool, "orders.*@").await).expect("ends");
         is_over.store(true, SeqCst);
-        moved
+        (moved, joined_in)
     };
-    let (rounds, moved) = tokio::join!(traffic, Box::pin(steps));
+    let (rounds, (moved, joined_in)) = tokio::join!(traffic, Box::pin(steps));
     all_delivered(&db).await;
     stop([moved]).await;
     let expected = BTreeMap::from(KEYS.map(|key| (key.to_owned(), Vec::from_iter(0..rounds))));
     assert_eq!(*mailer.0.lock().expect("not poisoned"), expected);
     for numbers in numbers(&shipped).values() {
+        // Of the earlier events, it gets those whose topics had not fanned them out yet.
         assert!(
-            numbers.is_sorted_by(|one, next| one + 1 == *next),
+            numbers.is_sorted_by(
+                |one, next| one + 1 == *next || (one < next && *next <= joined_in + 1)
+            ),
             "{numbers:?}"
         );
     }
