@@ -53,6 +53,9 @@ pub(crate) type Received = Arc<Mutex<Vec<(String, String)>>>;
 /// Writes a relay's file. Its service is `forwarder`, unless the text names another.
 pub(crate) fn config(text: &str) -> tempfile::NamedTempFile {
     const NAME: &str = "name = 'forwarder'\n";
+    if text.lines().any(|line| line.trim().starts_with("relay.")) {
+        return file(&format!("relay.{NAME}{text}"));
+    }
     let Some(start) = text.find("[relay]") else {
         return file(&format!("{text}\n[relay]\n{NAME}"));
     };

@@ -49,6 +49,7 @@ async fn the_guides_deliver_a_message_to_a_webhook(db: Db) {
             let mut command = command(&db, args);
             command
                 .env("WEBHOOK_SECRET", SECRET)
+                .env("SERVICE_NAME", "shop-webhooks")
                 .arg("--schemas")
                 .arg(project.path("schemas"));
             command

@@ -14,7 +14,7 @@ use super::{FORWARD, create_relay_role, deliver_one, listens, shows, url_as};
 use crate::{
     Ran, bare,
     mysql_login::greeting,
-    relay::{Running, config, hooks},
+    relay::{self, Running, hooks},
     relay_tls::Pki,
     run_with,
 };
@@ -58,8 +58,11 @@ async fn server_with_login(like: &Db) -> (Server, Db) {
 
 /// `contents` is the text of the file that the relay gets through `pass`, with `SECRET` for the password.
 async fn rotate(like: &Db, contents: &str, pass: impl Fn(&mut tokio::process::Command, &str)) {
-    let ((hooks, _), (_server, db), file) =
-        (hooks().await, server_with_login(like).await, config(""));
+    let ((hooks, _), (_server, db), file) = (
+        hooks().await,
+        server_with_login(like).await,
+        relay::file(""),
+    );
     let set = async |password| {
         db.execute(&format!(
             "ALTER USER courier {} '{password}'",
@@ -109,7 +112,7 @@ async fn a_password_file_is_read_again(db: Db) {
 }
 
 async fn a_password_file_is_read_as_editors_save_it(db: Db) {
-    let ((_server, db), file) = (server_with_login(&db).await, config(""));
+    let ((_server, db), file) = (server_with_login(&db).await, relay::file(""));
     db.execute("ALTER USER courier PASSWORD '{hunter2'").await;
     let (url, path) = (
         url_as(&db.url(), "courier"),

@@ -10,7 +10,7 @@ use outbox_tests::{
 use super::{FORWARD, all_delivered, create_relay_role, deliver_one, new_role_name, shows};
 use crate::{
     command, outbox,
-    relay::{Running, config, hooks},
+    relay::{self, Running, hooks},
     waiting,
 };
 
@@ -19,7 +19,7 @@ on_every_database! {
 }
 
 async fn delivery_resumes_after_the_user_is_replaced(db: Db) {
-    let ((hooks, _), file) = (hooks().await, config(""));
+    let ((hooks, _), file) = (hooks().await, relay::file(""));
     let new_user = async || {
         let role = new_role_name();
         create_relay_role(&db, &role).await;
@@ -51,7 +51,7 @@ async fn delivery_resumes_after_the_user_is_replaced(db: Db) {
 
 /// The connection for renewals allows a quarter of the lease for each operation, which is less than the program takes.
 async fn a_slow_program_does_not_prevent_renewals(db: Db) {
-    let ((hooks, _), runs) = (hooks().await, config(""));
+    let ((hooks, _), runs) = (hooks().await, relay::file(""));
     let program = format!("sh -c 'echo >>{}; sleep 2; echo x'", runs.path().display());
     let text = format!("lease = '6s'\nmax_connection_age = '1s'\n{FORWARD}{hooks}");
     let relay = Running::with(&text, |args| {
@@ -69,7 +69,7 @@ async fn a_slow_program_does_not_prevent_renewals(db: Db) {
 }
 
 async fn a_hanging_program_leaves_no_process(db: Db) {
-    let child = config("");
+    let child = relay::file("");
     let program = format!(
         "sh -c 'sleep 60 & echo $! >{}; wait'",
         child.path().display()

@@ -33,7 +33,7 @@ async fn a_dry_run_refuses_wrong_files_and_ignored_options() {
         redis url = 'redis://:hunter2@HOST'; tls.ca_file = '~ca.pem' => start the URL with rediss://
         redis url = 'rediss://HOST?ssl_ca_certs=hunter2' => `ssl_ca_certs` in the URL is ignored
         redis url = 'rediss://HOST/0?ssl_ca_certs=/home/ann@shop/ca.pem' => `ssl_ca_certs` in the URL is ignored
-        rabbitmq url = 'amqps://a:hunter2@HOST?heartbeat=5&cacertfile=x' => line 6: `cacertfile` in the URL is ignored
+        rabbitmq url = 'amqps://a:hunter2@HOST?heartbeat=5&cacertfile=x' => line 7: `cacertfile` in the URL is ignored
         kafka config.bootstrap.servers = 'HOST'; config.sasl.password = 'hunter2' => the client does not log in
         sqs url = 'http://HOST/1/a'; region = 'eu-central-1'; tls.ca_file = '~ca.pem' => `tls` is ignored";
     for case in cases.trim().lines() {
@@ -85,7 +85,7 @@ async fn a_relay_does_not_start_with_an_ignored_option() {
             format!(
                 "forward.a = 'redis.out'\n[redis.out]\nurl = 'redis://:hunter2@{address}'\ntls.ca_file = '{ca}'"
             ),
-            "line 3: `tls` is ignored, and the connection is not encrypted; start the URL with rediss://",
+            "line 4: `tls` is ignored, and the connection is not encrypted; start the URL with rediss://",
         ),
         (
             format!("relay.listener = 'postgres://{address}/a?sslpassword=hunter2'\n{webhook}"),

@@ -20,7 +20,7 @@ on_every_database! {
 
 fn forwarding(metrics: u16, hooks: &str) -> String {
     format!(
-        "[relay]\nlisten = '127.0.0.1:{metrics}'\n[forward]\na = {{ to = 'http.hooks', ordered = false }}\n'b*' = 'http.hooks'\n{hooks}"
+        "[relay]\nname = 'forwarder'\nlisten = '127.0.0.1:{metrics}'\n[forward]\na = {{ to = 'http.hooks', ordered = false }}\n'b*' = 'http.hooks'\n{hooks}"
     )
 }
 
