@@ -3,37 +3,32 @@
 --
 -- The tables check their types themselves, because SQLite before 3.37 cannot open a file that has a strict table.
 
--- The messages. A row that a relay could not read would stop its whole route, so the table rejects it. The column "erased_at" carries
--- the constraints of the columns before it, so that the way back to format 6 can remove them.
+-- The messages. A row that a relay could not read would stop its whole route, so the table rejects it.
+--
+-- These constraints run for every message, so they avoid function calls. A value that is below every blob, `"key" < x''`, is text, because
+-- a TEXT column converts numbers. A value that equals its own bits, `"seq" = "seq" | 0`, is an integer. NULL passes both.
 CREATE TABLE "main"."outbox" (
     "id" TEXT PRIMARY KEY NOT NULL
         DEFAULT (lower(printf('%s-%s-4%s-%s%s-%s',
             hex(randomblob(4)), hex(randomblob(2)), substr(hex(randomblob(2)), 2),
             substr('89AB', 1 + (random() & 3), 1), substr(hex(randomblob(2)), 2),
-            hex(randomblob(6)))))
-        CHECK (length("id") = 36 AND "id" NOT GLOB '*[^0-9a-f-]*' AND length(replace("id", '-', '')) = 32
-            AND substr("id", 9, 1) || substr("id", 14, 1) || substr("id", 19, 1) || substr("id", 24, 1) = '----')
-        CHECK (typeof("id") IN ('text')),
-    "topic" TEXT NOT NULL CHECK (typeof("topic") IN ('text')),
-    "version" INTEGER NOT NULL DEFAULT 1 CHECK ("version" BETWEEN 1 AND 2147483647) CHECK (typeof("version") IN ('integer')),
-    "key" TEXT CHECK (typeof("key") IN ('text', 'null')),
-    "payload" TEXT NOT NULL CHECK (json_valid("payload")) CHECK (typeof("payload") IN ('text')),
-    "headers" TEXT CHECK ("headers" IS NULL OR json_type("headers") = 'object') CHECK (typeof("headers") IN ('text', 'null')),
-    "state" TEXT NOT NULL DEFAULT 'pending'
-        CHECK ("state" IN ('pending', 'processing', 'delivered', 'dead'))
-        CHECK (typeof("state") IN ('text')),
-    "attempts" INTEGER NOT NULL DEFAULT 0 CHECK ("attempts" BETWEEN 0 AND 2000000000) CHECK (typeof("attempts") IN ('integer')),
-    "unsettled" INTEGER NOT NULL DEFAULT 0 CHECK ("unsettled" BETWEEN 0 AND 2000000000) CHECK (typeof("unsettled") IN ('integer')),
-    "fencing_token" TEXT CHECK (typeof("fencing_token") IN ('text', 'null')),
-    "available_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
-        CHECK (typeof("available_at") IN ('integer')),
-    "leased_until" INTEGER CHECK (typeof("leased_until") IN ('integer', 'null')),
-    "dedup_key" TEXT CHECK (typeof("dedup_key") IN ('text', 'null')),
-    "errors" TEXT NOT NULL DEFAULT '[]' CHECK (json_type("errors") = 'array') CHECK (typeof("errors") IN ('text')),
-    "redrives" INTEGER NOT NULL DEFAULT 0 CHECK ("redrives" BETWEEN 0 AND 2000000000) CHECK (typeof("redrives") IN ('integer')),
-    "created_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
-        CHECK (typeof("created_at") IN ('integer')),
-    "settled_at" INTEGER CHECK (typeof("settled_at") IN ('integer', 'null')),
+            hex(randomblob(6))))),
+    "topic" TEXT NOT NULL,
+    "version" INTEGER NOT NULL DEFAULT 1,
+    "key" TEXT,
+    "payload" TEXT NOT NULL,
+    "headers" TEXT,
+    "state" TEXT NOT NULL DEFAULT 'pending',
+    "attempts" INTEGER NOT NULL DEFAULT 0,
+    "unsettled" INTEGER NOT NULL DEFAULT 0,
+    "fencing_token" TEXT,
+    "available_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
+    "leased_until" INTEGER,
+    "dedup_key" TEXT,
+    "errors" TEXT NOT NULL DEFAULT '[]',
+    "redrives" INTEGER NOT NULL DEFAULT 0,
+    "created_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
+    "settled_at" INTEGER,
     "subscriber" TEXT NOT NULL DEFAULT '',
     "lane" INTEGER NOT NULL DEFAULT 0,
     "blocked_key" INTEGER NOT NULL DEFAULT 0,
@@ -51,41 +46,51 @@ CREATE TABLE "main"."outbox" (
     "late_replacements" INTEGER,
     "dedup_window_ms" INTEGER,
     "remembered_until" INTEGER,
-    "erased_at" INTEGER
-        CONSTRAINT "outbox_route" CHECK (
-            typeof("subscriber") = 'text' AND typeof("lane") = 'integer' AND typeof("blocked_key") = 'integer'
-            AND typeof("share") = 'integer' AND "lane" BETWEEN 0 AND 16 AND "share" BETWEEN 0 AND 16 AND "sealed" IN (0, 1)
-            AND ("lane" > 0 OR "blocked_key" = 0) AND ("lane" = 0 OR "share" = 0))
-        CONSTRAINT "outbox_seq" CHECK ("seq" IS NULL OR typeof("seq") = 'integer')
-        CONSTRAINT "outbox_claimed_by" CHECK ("claimed_by" IS NULL OR (typeof("claimed_by") = 'text' AND length("claimed_by") = 36))
-        CONSTRAINT "outbox_retry_at" CHECK (
-            "retry_at" IS NULL OR (typeof("retry_at") = 'integer' AND "retry_at" BETWEEN 0 AND 253402300799999))
-        CONSTRAINT "outbox_message_id" CHECK ("message_id" IS NULL OR (
-            typeof("message_id") = 'text' AND "message_id" NOT GLOB '*[^0-9a-f-]*' AND length(replace("message_id", '-', '')) = 32
-            AND "message_id" GLOB '????????-????-????-????-????????????'))
-        CONSTRAINT "outbox_counts" CHECK (
-            ("copies" IS NULL OR typeof("copies") = 'integer')
-            AND ("late_replacements" IS NULL OR typeof("late_replacements") = 'integer'))
-        CONSTRAINT "outbox_as_of" CHECK ("subscribers_as_of" IS NULL OR typeof("subscribers_as_of") = 'integer')
-        CONSTRAINT "outbox_expiry" CHECK (
-            ("expires_from" IS NULL OR (typeof("expires_from") = 'integer' AND "expires_from" BETWEEN 0 AND 253402300799999))
-            AND ("expires_after_ms" IS NULL OR (typeof("expires_after_ms") = 'integer' AND "expires_after_ms" >= 0))
-            AND ("on_expiry" IS NULL OR "on_expiry" = 'dead' OR "on_expiry" = 'delete' OR "on_expiry" = 'deliver'))
-        CONSTRAINT "outbox_dedup_window" CHECK (
-            ("dedup_window_ms" IS NULL OR typeof("dedup_window_ms") = 'integer')
-            AND ("remembered_until" IS NULL OR typeof("remembered_until") = 'integer'))
-        CONSTRAINT "outbox_erased_at" CHECK (
-            "erased_at" IS NULL OR (typeof("erased_at") = 'integer' AND "erased_at" BETWEEN 0 AND 253402300799999)),
+    "erased_at" INTEGER,
     "source" TEXT,
     "source_id" TEXT,
     "reconvert" INTEGER,
     "follows" TEXT,
-    CONSTRAINT "outbox_times" CHECK (
-        "available_at" BETWEEN 0 AND 253402300799999
-        AND "created_at" BETWEEN 0 AND 253402300799999
-        AND ("leased_until" IS NULL OR "leased_until" BETWEEN 0 AND 253402300799999)
-        AND ("settled_at" IS NULL OR "settled_at" BETWEEN 0 AND 253402300799999)),
-    CONSTRAINT "outbox_leased" CHECK ("unsettled" = 0 OR "leased_until" IS NOT NULL)
+    CONSTRAINT "id must be a UUID in lowercase, with hyphens" CHECK ("id" < x'' AND
+        "id" GLOB '[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]'),
+    CONSTRAINT "message_id must be a UUID in lowercase, with hyphens" CHECK ("message_id" IS NULL OR "message_id" < x'' AND
+        "message_id" GLOB '[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f]-[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]'),
+    CONSTRAINT "topic, subscriber, key and dedup_key must be text"
+        CHECK ("topic" < x'' AND "subscriber" < x'' AND "key" < x'' AND "dedup_key" < x''),
+    CONSTRAINT "version must be an integer between 1 and 2147483647"
+        CHECK ("version" = "version" | 0 AND "version" BETWEEN 1 AND 2147483647),
+    CONSTRAINT "payload must be JSON text" CHECK ("payload" < x'' AND json_valid("payload")),
+    CONSTRAINT "headers must be a JSON object" CHECK ("headers" IS NULL OR "headers" < x'' AND json_type("headers") = 'object'),
+    CONSTRAINT "errors must be a JSON array" CHECK ("errors" = '[]' OR "errors" < x'' AND json_type("errors") = 'array'),
+    CONSTRAINT "state must be pending, processing, delivered or dead"
+        CHECK ("state" = 'pending' OR "state" = 'processing' OR "state" = 'delivered' OR "state" = 'dead'),
+    CONSTRAINT "attempts, unsettled and redrives must be integers between 0 and 2000000000" CHECK (
+        "attempts" = "attempts" | 0 AND "attempts" BETWEEN 0 AND 2000000000
+        AND "unsettled" = "unsettled" | 0 AND "unsettled" BETWEEN 0 AND 2000000000
+        AND "redrives" = "redrives" | 0 AND "redrives" BETWEEN 0 AND 2000000000),
+    CONSTRAINT "leased_until must be set while unsettled is above 0" CHECK ("unsettled" = 0 OR "leased_until" IS NOT NULL),
+    CONSTRAINT "fencing_token must be text, and claimed_by a UUID"
+        CHECK ("fencing_token" < x'' AND ("claimed_by" IS NULL OR "claimed_by" < x'' AND length("claimed_by") = 36)),
+    CONSTRAINT "times must be integers: milliseconds since 1970, before the year 10000" CHECK (
+        "available_at" = "available_at" | 0 AND "available_at" BETWEEN 0 AND 253402300799999
+        AND "created_at" = "created_at" | 0 AND "created_at" BETWEEN 0 AND 253402300799999
+        AND ("leased_until" IS NULL OR "leased_until" = "leased_until" | 0 AND "leased_until" BETWEEN 0 AND 253402300799999)
+        AND ("settled_at" IS NULL OR "settled_at" = "settled_at" | 0 AND "settled_at" BETWEEN 0 AND 253402300799999)
+        AND ("retry_at" IS NULL OR "retry_at" = "retry_at" | 0 AND "retry_at" BETWEEN 0 AND 253402300799999)
+        AND ("expires_from" IS NULL OR "expires_from" = "expires_from" | 0 AND "expires_from" BETWEEN 0 AND 253402300799999)
+        AND ("erased_at" IS NULL OR "erased_at" = "erased_at" | 0 AND "erased_at" BETWEEN 0 AND 253402300799999)
+        AND "subscribers_as_of" = "subscribers_as_of" | 0 AND "remembered_until" = "remembered_until" | 0),
+    CONSTRAINT "lane, blocked_key, share and sealed must describe a route" CHECK (
+        "lane" = "lane" | 0 AND "lane" BETWEEN 0 AND 16 AND "share" = "share" | 0 AND "share" BETWEEN 0 AND 16
+        AND "blocked_key" = "blocked_key" | 0 AND ("sealed" = 0 OR "sealed" = 1)
+        AND ("lane" > 0 OR "blocked_key" = 0) AND ("lane" = 0 OR "share" = 0)),
+    CONSTRAINT "seq, copies, late_replacements and dedup_window_ms must be integers" CHECK (
+        "seq" = "seq" | 0 AND "copies" = "copies" | 0
+        AND "late_replacements" = "late_replacements" | 0 AND "dedup_window_ms" = "dedup_window_ms" | 0),
+    CONSTRAINT "expires_after_ms must be an integer of at least 0"
+        CHECK ("expires_after_ms" = "expires_after_ms" | 0 AND "expires_after_ms" >= 0),
+    CONSTRAINT "on_expiry must be dead, delete or deliver"
+        CHECK ("on_expiry" IS NULL OR "on_expiry" = 'dead' OR "on_expiry" = 'delete' OR "on_expiry" = 'deliver')
 );
 
 -- Rows that can be claimed, in claim order for each route.

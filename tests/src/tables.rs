@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use outbox::operator::{TABLE_FORMAT, TableChange};
-use sqlx::{AssertSqlSafe, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqliteConnection};
 
 use crate::{Db, each};
 
@@ -197,6 +197,10 @@ async fn describe(db: &Db) -> BTreeSet<String> {
             let tables = "SELECT name || ' ' || sql FROM sqlite_schema WHERE type = 'table' AND name LIKE 'outbox%'";
             for definition in texts(db, tables, 0).await {
                 let (table, sql) = definition.split_once(' ').expect("a name");
+                if table == "outbox" {
+                    facts.extend(refused_by_sqlite(sql).await);
+                    continue;
+                }
                 let checks = sql.split("CHECK ").skip(1);
                 facts.extend(checks.map(|rest| format!("{table} {}", parenthesized(rest))));
             }
@@ -204,6 +208,35 @@ async fn describe(db: &Db) -> BTreeSet<String> {
     }
     let words = |fact: &String| Vec::from_iter(fact.split_whitespace()).join(" ");
     facts.iter().map(words).collect()
+}
+
+/// Lists the values that SQLite's message table refuses. A new table spells its constraints differently from an upgraded one.
+async fn refused_by_sqlite(definition: &str) -> Vec<String> {
+    const VALUES: &str = "NULL; -1; 0; 1; 2; 16; 17; 1.5; 1e30; 2000000000; 2000000001; 2147483647; 2147483648; 253402300799999; \
+        253402300800000; ''; 'text'; '7'; '[]'; '[1]'; '{}'; '{'; 'pending'; 'processing'; 'delivered'; 'dead'; 'delete'; 'deliver'; \
+        x''; CAST('[]' AS BLOB); CAST('{}' AS BLOB); CAST('dead' AS BLOB); '0190f4a2-0000-7000-8000-00000000000a'; \
+        '0190F4A2-0000-7000-8000-00000000000A'; '0190f4a20-000-7000-8000-00000000000a'; '0190f4a2000070008000000000000000'; \
+        '0190f4a2-0000-7000-8000-00000000000a0'; CAST('0190f4a2-0000-7000-8000-00000000000a' AS BLOB)";
+    let mut scratch = SqliteConnection::connect("sqlite::memory:")
+        .await
+        .expect("opens");
+    let create = format!("{definition}; INSERT INTO outbox (topic, payload) VALUES ('a', '1')");
+    let created = scratch.execute(AssertSqlSafe(create)).await;
+    created.expect("creates the table");
+    let columns = sqlx::query_scalar("SELECT name FROM pragma_table_info('outbox')");
+    let columns: Vec<String> = columns.fetch_all(&mut scratch).await.expect("lists");
+    let mut refused = Vec::new();
+    for column in columns {
+        for value in VALUES.split("; ") {
+            let update = format!(
+                r#"SAVEPOINT tried; UPDATE outbox SET "{column}" = {value}; ROLLBACK TO tried"#
+            );
+            if scratch.execute(AssertSqlSafe(update)).await.is_err() {
+                refused.push(format!("outbox refuses {column} = {value}"));
+            }
+        }
+    }
+    refused
 }
 
 /// Leaves out what depends on the session that ran the statement: the view's definer, and the character set of literals.
