@@ -84,6 +84,12 @@ impl Envelope {
         )
     }
 
+    /// Whether a fresh row's times and options are the table's defaults, so that a shorter INSERT can write it.
+    #[cfg(any(feature = "mysql", feature = "sqlite"))]
+    pub(super) fn has_defaults(&self) -> bool {
+        self.due == Due::In(Duration::ZERO) && self.expires.is_none()
+    }
+
     /// Whether the message has a dedup key with a positive period. It is then also a duplicate if subscribers' copies *hold* the key:
     /// every subscriber has one that is not dead. Only version 0.2 and plain SQL put such keys on copies.
     pub(super) fn has_period(&self) -> bool {

@@ -21,7 +21,7 @@ use super::{
         is_unknown_savepoint,
         publish::{CHUNK_BYTES, Existing, Writer, write},
         row::Columns as _,
-        sql::{block, fill_state},
+        sql::{block, fill, fill_state},
     },
     Query,
     values::{hex, ids_json},
@@ -40,6 +40,8 @@ pub(super) struct Statements {
     /// Set once `one_in_transaction` has inserted nothing inside a transaction, so that it is not tried again.
     cannot_tell: AtomicBool,
     many_fresh: Arc<str>,
+    /// `None` if the outbox is captured, because such rows are not `pending`.
+    many_plain: Option<Arc<str>>,
     written: Arc<str>,
     untoken: Arc<str>,
     seen: Arc<str>,
@@ -72,6 +74,7 @@ impl Statements {
             one_in_transaction: one(block!("sql/publish.sql", one_in_transaction)),
             cannot_tell: AtomicBool::new(false),
             many_fresh: many(block!("sql/publish.sql", many_fresh)),
+            many_plain: (!captured).then(|| render(block!("sql/publish.sql", many_plain))),
             written: render(block!("sql/publish.sql", written)),
             untoken: render(block!("sql/publish.sql", untoken)),
             seen: render(block!("sql/publish.sql", seen)),
@@ -134,6 +137,9 @@ const SMALL: usize = 64 * 1024;
 
 /// An allowance for the size of a statement, apart from the contents of its rows.
 const OVERHEAD: usize = 4 * 1024;
+
+/// The fewest rows for `many_plain`. Its text depends on their number, so it is prepared each time, which takes a round trip.
+const FEWEST_PLAIN_ROWS: usize = 50;
 
 const PUBLISHING: &str = "publishing";
 
@@ -205,10 +211,9 @@ impl Inserts<'_> {
         Ok(())
     }
 
-    /// Binds the parameters with which every INSERT of a single row begins.
-    fn of_row(sql: &Arc<str>, row: &Envelope) -> Query {
-        let (expires_after, on_expiry, late_replacements) = row.options();
-        super::query(sql)
+    /// Binds the parameters with which every row of an INSERT begins, unless they are in JSON.
+    fn bind_plain(insert: Query, row: &Envelope) -> Query {
+        insert
             .bind(row.id)
             .bind(row.topic)
             .bind(row.lane)
@@ -218,9 +223,27 @@ impl Inserts<'_> {
             .bind(row.key.as_deref())
             .bind(row.payload.as_str())
             .bind(row.headers.as_deref())
+    }
+
+    /// Binds the parameters with which every INSERT of a single row begins.
+    fn of_row(sql: &Arc<str>, row: &Envelope) -> Query {
+        let (expires_after, on_expiry, late_replacements) = row.options();
+        Self::bind_plain(super::query(sql), row)
             .bind(expires_after)
             .bind(on_expiry)
             .bind(late_replacements)
+    }
+
+    /// Returns the cheaper statement for these fresh rows, if it applies.
+    fn plain(&self, rows: &[&Envelope]) -> Option<Query> {
+        let sql = self.outbox.mysql().publish.many_plain.as_ref()?;
+        if rows.len() < FEWEST_PLAIN_ROWS || !rows.iter().all(|row| row.has_defaults()) {
+            return None;
+        }
+        let values = vec!["(?,?,?,?,?,?,?,?,?)"; rows.len()].join(",");
+        // Otherwise each length would take a place in the application's cache of statements.
+        let insert = super::query(&fill(sql, "rows", &values).into()).persistent(false);
+        Some(rows.iter().copied().fold(insert, Self::bind_plain))
     }
 
     fn bound(chunk: &[&Envelope], one: &Arc<str>, many: &Arc<str>, token: Option<Uuid>) -> Query {
@@ -378,7 +401,9 @@ impl Writer for Inserts<'_> {
         self.verify_transaction().await?;
         let statements = &self.outbox.mysql().publish;
         self.fits(chunk).await?;
-        let insert = Self::bound(chunk, &statements.one_fresh, &statements.many_fresh, None);
+        let insert = self.plain(chunk).unwrap_or_else(|| {
+            Self::bound(chunk, &statements.one_fresh, &statements.many_fresh, None)
+        });
         let done = insert.execute(&mut *self.connection).await;
         let written = done.context(PUBLISHING)?.rows_affected();
         Ok(usize::try_from(written).unwrap_or(usize::MAX))

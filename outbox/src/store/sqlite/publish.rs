@@ -27,8 +27,13 @@ pub(super) struct Statements {
     counting: [Arc<str>; 2],
     /// The same statements for chosen ids and for dedup keys with a period, which subscribers' copies may have.
     unless_copied: [Arc<str>; 2],
+    /// `None` if the outbox is captured, because such rows are not `pending`.
+    many_plain: Option<Arc<str>>,
     existing: Arc<str>,
 }
+
+/// The number of rows in `many_plain`. More gain nothing, and leave longer remainders to `many`.
+const PLAIN_ROWS: usize = 64;
 
 /// The example INSERT for programs in other languages. The manual's page `plain_sql` describes the optional columns.
 const PLAIN: &str = r#"INSERT INTO "main"."outbox" ("topic", "payload")
@@ -51,7 +56,10 @@ impl Statements {
         let counting = |sql: &str| writing(&fill(sql, "returning", ""));
         let one = block!("sql/publish.sql", one);
         let many = |condition: &str| fill(block!("sql/publish.sql", many), "condition", condition);
+        let plain_rows = ["(?, ?, ?, ?, ?, ?, ?, ?, ?)"; PLAIN_ROWS].join(", ");
+        let many_plain = fill(block!("sql/publish.sql", many_plain), "rows", &plain_rows);
         Self {
+            many_plain: (!captured).then(|| render(&many_plain)),
             returning: [returning(one), returning(&many("true"))],
             counting: [counting(one), counting(&many("true"))],
             unless_copied: [
@@ -87,6 +95,25 @@ struct Inserts<'a> {
 }
 
 impl Inserts<'_> {
+    async fn execute(&mut self, insert: Query) -> Result<usize, Error> {
+        let done = insert.execute(&mut *self.connection).await;
+        let rows = done.context("publishing")?.rows_affected();
+        Ok(usize::try_from(rows).unwrap_or(usize::MAX))
+    }
+
+    fn bind_plain(insert: Query, row: &Envelope) -> Query {
+        insert
+            .bind(row.id.to_string())
+            .bind(row.topic)
+            .bind(row.variant.version)
+            .bind(row.key.clone())
+            .bind(row.payload.clone())
+            .bind(row.headers.clone())
+            .bind(row.lane)
+            .bind(row.variant.sealed)
+            .bind(row.variant.share)
+    }
+
     fn bound([one, many]: &[Arc<str>; 2], chunk: &[&Envelope]) -> Query {
         match chunk {
             [row] => {
@@ -165,11 +192,26 @@ impl Writer for Inserts<'_> {
         ids.context("publishing")
     }
 
-    async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
-        let query = Self::bound(&self.outbox.sqlite().publish.counting, chunk);
-        let done = query.execute(&mut *self.connection).await;
-        let rows = done.context("publishing")?.rows_affected();
-        Ok(usize::try_from(rows).unwrap_or(usize::MAX))
+    async fn insert_fresh(&mut self, mut chunk: &[&Envelope]) -> Result<usize, Error> {
+        let statements = &self.outbox.sqlite().publish;
+        let mut written = 0;
+        while let Some(sql) = &statements.many_plain
+            && let Some((rows, rest)) = chunk.split_at_checked(PLAIN_ROWS)
+            && rows.iter().all(|row| row.has_defaults())
+        {
+            let insert = rows
+                .iter()
+                .copied()
+                .fold(super::query(sql), Self::bind_plain);
+            written += self.execute(insert).await?;
+            chunk = rest;
+        }
+        if !chunk.is_empty() {
+            written += self
+                .execute(Self::bound(&statements.counting, chunk))
+                .await?;
+        }
+        Ok(written)
     }
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {

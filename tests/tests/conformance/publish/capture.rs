@@ -77,8 +77,8 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
     let outbox = captured(&db);
     db.publish_to(&outbox, &Task::named("one")).await;
     let mut tx = db.begin().await;
-    let many = outbox.publish_all(Task::numbered(3), &mut tx).await;
-    assert_eq!(many.expect("publishes").len(), 3);
+    let many = outbox.publish_all(Task::numbered(100), &mut tx).await;
+    assert_eq!(many.expect("publishes").len(), 100);
     let keyed = Task::named("keyed");
     for fresh in [true, false] {
         let publication = outbox::Publish::publication(&keyed)
@@ -94,7 +94,7 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
     within(LONG, relay.drain()).await.expect("drains");
     assert!(recorder.calls().is_empty(), "no relay handles them");
     let rows = db.rows("state = 'delivered'").await;
-    assert_eq!(rows.len(), 5);
+    assert_eq!(rows.len(), 102);
     for row in rows {
         let settled = row.settled_at.expect("since they were written");
         assert_eq!((row.attempts, row.available_at <= settled), (0, true));
@@ -107,7 +107,7 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
     assert_eq!(
         db.count("state = 'delivered' AND settled_at IS NOT NULL")
             .await,
-        6
+        103
     );
 }
 

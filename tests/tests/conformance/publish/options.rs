@@ -18,6 +18,7 @@ on_every_database! {
     all: [
         a_publication_can_go_to_another_outbox,
         a_batch_mixes_types_and_options,
+        each_message_of_a_large_batch_keeps_its_own_options,
         a_handler_can_be_called_from_a_test,
         a_handler_can_use_a_custom_extractor,
         a_dropped_run_stops_the_relay,
@@ -45,6 +46,42 @@ async fn a_publication_can_go_to_another_outbox(db: Db) {
     assert_eq!(there.expect("publishes").fate, Fate::New);
     assert_eq!(db.count("1 = 1").await, 0, "not in the default one");
     assert_eq!(db.scalar("SELECT count(*) FROM second").await, 1);
+}
+
+/// Some databases have a shorter statement for many messages without a delay or an expiry.
+async fn each_message_of_a_large_batch_keeps_its_own_options(db: Db) {
+    let tasks = Task::numbered(200);
+    let hour = Duration::from_hours(1);
+    for (delayed, expiring) in [(None, None), (Some(100), None), (None, Some(70))] {
+        let batch = tasks.iter().enumerate().map(|(n, task)| {
+            let publication = task.publication().key(format!("'{n}' ü"));
+            match Some(n) {
+                n if n == delayed => publication.delay(hour),
+                n if n == expiring => publication.expires_in(hour),
+                _ => publication.header("n", n.to_string()),
+            }
+        });
+        let mut tx = db.begin().await;
+        let published = db
+            .outbox()
+            .publish_all(Vec::from_iter(batch), &mut tx)
+            .await;
+        tx.commit().await;
+        for (n, published) in published.expect("publishes").iter().enumerate() {
+            let row = row(&db, published.id).await;
+            assert_eq!(row.key, Some(format!("'{n}' ü")));
+            assert!(row.payload.ends_with(&format!(":{}}}", n + 1)), "{row:?}");
+            let has_header = row
+                .headers
+                .is_some_and(|all| all.contains(&format!("\"{n}\"")));
+            assert_eq!(has_header, ![delayed, expiring].contains(&Some(n)), "{n}");
+        }
+        let later = format!("available_at > {}", db.ahead(hour / 2));
+        assert_eq!(db.count(&later).await, i64::from(delayed.is_some()));
+        let expire = db.count("expires_after_ms IS NOT NULL").await;
+        assert_eq!(expire, i64::from(expiring.is_some()));
+        db.execute("DELETE FROM outbox").await;
+    }
 }
 
 async fn a_batch_mixes_types_and_options(db: Db) {

@@ -87,6 +87,11 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_on_expiry VARCHAR(16) PATH '$[13]', m_late_replacements INT PATH '$[14]')) AS message
 ORDER BY message.n;
 
+-- name: many_plain
+-- For fresh rows that are due immediately and do not expire. <<rows>> has a `(?, ...)` for each. All get the same time, and `seq` keeps
+-- their order. The server needs a third less time than for JSON_TABLE.
+INSERT INTO `outbox` (id, topic, lane, version, sealed, share, `key`, payload, headers) VALUES <<rows>>;
+
 -- name: written
 -- Finds the inserted rows on MySQL, which has no RETURNING.
 SELECT o.id FROM {{rows_by_id(?, listed)}}

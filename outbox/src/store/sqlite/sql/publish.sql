@@ -43,6 +43,11 @@ ORDER BY key
 ON CONFLICT DO NOTHING
 <<returning>>;
 
+-- name: many_plain
+-- For fresh rows that are due immediately and do not expire. <<rows>> has a fixed number of `(?, ...)`, so one prepared statement serves
+-- every batch. It takes a quarter less time than `many`, which has to escape, parse and sort JSON.
+INSERT INTO "main"."outbox" (id, topic, version, key, payload, headers, lane, sealed, share) VALUES <<rows>>;
+
 -- name: existing
 -- Looks up each dedup key in a subquery. For a join, the planner may read the whole table to build a Bloom filter. ?2 is
 -- `[[topic, dedup_key, whether the key has a period, so that copies count too], ...]`.
