@@ -18,7 +18,7 @@ use super::{
     values::column,
 };
 
-statements!("sql/settle.sql": renew, renew_lanes, delete, keep, remember, change);
+statements!("sql/settle.sql": renew, renew_lanes, delete, delete_one, keep, remember, change);
 
 #[async_trait]
 impl Settles for Connected {
@@ -51,6 +51,15 @@ impl Settles for Connected {
     }
 
     async fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error> {
+        if let [Settlement { lease, verdict, .. }] = batch
+            && matches!(RowAction::of(verdict), RowAction::Delete)
+        {
+            let delete = super::query(&self.outbox, &self.outbox.postgres().settle.delete_one);
+            let deleted = self
+                .run(delete.bind(lease.message).bind(lease.token))
+                .await?;
+            return deleted.iter().map(|row| row.id(0)).collect();
+        }
         let mut sorted = Sorted::default();
         for settlement in batch {
             sorted.add(settlement);

@@ -283,9 +283,13 @@ async fn the_table_can_be_rewritten_while_messages_are_in_flight(db: Db) {
 
 async fn a_settle_does_not_delete_another_row_at_the_same_address(db: Db) {
     let (held, mut starts) = held();
-    change(&db, &["a"], 1..=1).await;
+    // Only a settle of several rows uses their addresses.
+    let accounts = ["a", "b", "c", "d"];
+    change(&db, &accounts, 1..=1).await;
     let relay = relay!(db, HELD, held).spawn();
-    starts.recv().await.expect("its handler starts");
+    for _ in accounts {
+        starts.recv().await.expect("its handler starts");
+    }
     let place = db.scalar(PLACES).await;
     each!(db, pool => db.outbox().pause(pool, "lab.account", None).await).expect("pauses");
     db.execute("DELETE FROM outbox").await;
@@ -295,10 +299,10 @@ async fn a_settle_does_not_delete_another_row_at_the_same_address(db: Db) {
         db.scalar("SELECT pg_relation_size('outbox')").await
     };
     eventually(LONG, vacuumed, |bytes| *bytes == 0).await;
-    change(&db, &["b"], 1..=1).await;
+    change(&db, &["w", "x", "y", "z"], 1..=1).await;
     assert_eq!(db.scalar(PLACES).await, place);
     held.let_go();
     let counts = relay.shutdown().await.expect("stops");
-    assert_eq!((counts.delivered, counts.lease_lost), (0, 1), "{counts:?}");
-    assert_eq!(db.count("key = 'b'").await, 1);
+    assert_eq!((counts.delivered, counts.lease_lost), (0, 4), "{counts:?}");
+    assert_eq!(db.count("key >= 'w'").await, 4);
 }

@@ -24,9 +24,18 @@ on_every_database![
     a_renewal_after_a_reclaim_ends_the_handler,
 ];
 
-/// Blocks a handler, changes its row with SQL as another relay or an operator would, lets the handler end with `outcome`, and expects
-/// the row to keep that change.
-async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>) -> Option<Row> {
+type Outcome = fn() -> Result<(), HandlerError>;
+
+/// Tries several messages, and then a single one, for which some databases have another statement. Returns that one's row.
+async fn stale(db: &Db, change: &str, outcome: Outcome) -> Option<Row> {
+    stale_messages(db, 8, change, outcome).await;
+    stale_messages(db, 1, change, outcome).await
+}
+
+/// Blocks the handlers, changes their rows with SQL as another relay or an operator would, lets the handlers end with `outcome`, and
+/// expects the rows to keep that change. Returns the first row.
+async fn stale_messages(db: &Db, count: usize, change: &str, outcome: Outcome) -> Option<Row> {
+    db.execute("DELETE FROM outbox").await;
     let gate = Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
@@ -38,7 +47,7 @@ async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>)
             }
         }
     });
-    let id = db.publish(&Task::named("contested")).await.id;
+    let id = db.publish_all(&Task::numbered(count)).await[0];
     // The lease is so long that no renewal can notice the change first, so this tests the settle.
     let relay = relay!(db, TASKS, recorder; lease(secs(600)));
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -50,13 +59,9 @@ async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>)
             })
             .await
     });
-    recorder.started(1).await;
-    db.execute(&format!(
-        "UPDATE outbox SET {change} WHERE id = {}",
-        db.uuid(id)
-    ))
-    .await;
-    let before = db.row(id).await;
+    recorder.started(count).await;
+    db.execute(&format!("UPDATE outbox SET {change}")).await;
+    let before = db.rows("1 = 1").await;
     // The relay is asked to stop first, so that it can't claim the row again afterwards.
     stop.send(()).expect("the relay runs");
     gate.open();
@@ -65,15 +70,17 @@ async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>)
         .expect("the task ends")
         .expect("the relay stops");
 
-    assert_eq!(counts.lease_lost, 1, "the loss is counted: {counts:?}");
+    assert_eq!(
+        counts.lease_lost, count as u64,
+        "the loss is counted: {counts:?}"
+    );
     assert_eq!(
         (counts.delivered, counts.failed, counts.dead),
         (0, 0, 0),
         "no settle was accepted: {counts:?}"
     );
-    let after = db.row(id).await;
-    assert_eq!(after, before, "the row is untouched");
-    after
+    assert_eq!(db.rows("1 = 1").await, before, "the rows are untouched");
+    db.row(id).await
 }
 
 fn success() -> Result<(), HandlerError> {
@@ -152,7 +159,7 @@ async fn a_stale_settle_of_a_vanished_row_is_counted(db: Db) {
     // Purged or delivered by another relay in the meantime; its id is no longer in the table.
     let id = Uuid::now_v7();
     assert!(
-        stale(&db, &format!("id = {}", db.uuid(id)), success)
+        stale_messages(&db, 1, &format!("id = {}", db.uuid(id)), success)
             .await
             .is_none()
     );

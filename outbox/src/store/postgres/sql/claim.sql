@@ -1,7 +1,5 @@
 -- The indexes of waiting and of leased rows begin with the hash of the queue; migration 7 says why. A statement that reads them
 -- compares the hash, which selects the index, and then the topic and the subscriber themselves.
---
--- A benchmark runs `claim_many` and `claimed` straight from this file, and knows which fragments they use.
 
 -- name: now
 SELECT statement_timestamp();

@@ -50,7 +50,7 @@ SELECT id, fencing_token FROM held WHERE ((topic, subscriber, lane) IN (SELECT *
 -- others are looked up by id: they moved because their lease was renewed or the table was rewritten. `IS TRUE` keeps the planner
 -- from turning the pair comparison into a join, which may compare every row with every pair.
 --
--- Returns the ids that were not deleted. There are rarely any. A benchmark runs this text as it is, so it uses no fragments.
+-- Returns the ids that were not deleted. There are rarely any.
 WITH there AS (
     DELETE FROM "public"."outbox" AS o
     WHERE o.ctid = ANY($3::tid[]) AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
@@ -66,6 +66,13 @@ WITH there AS (
     RETURNING o.id
 )
 SELECT id FROM elsewhere WHERE id NOT IN (SELECT id FROM moved);
+
+-- name: delete_one
+-- Like `delete`, for a single lease. That is the usual settle of a quiet service, where the server spends more time on starting a statement
+-- than on its row. Returns the id if it has deleted the row. `state || ''` matches no partial index, which forces a lookup by id.
+DELETE FROM "public"."outbox" AS o
+WHERE o.id = $1 AND o.fencing_token = $2 AND (o.state || '' = 'processing' OR o.state || '' = 'pending' AND o.lane > 0)
+RETURNING o.id;
 
 -- name: keep
 -- If all rows have the same token, as the rows of one claim do, $3 is that token and the pair comparison is skipped.
