@@ -76,6 +76,8 @@ CREATE TABLE IF NOT EXISTS `outbox` (
     `source_id` VARCHAR(512),
     `reconvert` BOOLEAN,
     `follows` BINARY(16),
+    -- Room for the lease. A claim sets it to NULL, so that the row does not outgrow its page.
+    `reserved` BINARY(40) DEFAULT '',
 
     -- A row that a relay could not read would stop its whole route, so the table rejects it.
     CHECK (`state` IN ('pending', 'processing', 'delivered', 'dead')),

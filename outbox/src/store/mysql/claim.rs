@@ -1,11 +1,11 @@
 //! Probe, claim and reclaim.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
-use sqlx::{MySqlConnection, Row as _, mysql::MySqlRow};
+use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _, mysql::MySqlRow};
 use uuid::Uuid;
 
 use super::{
@@ -16,11 +16,11 @@ use super::{
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         retry::retry,
         row::{Columns as _, MAX_COUNT, routes_json, stored},
-        sql::statements,
+        sql::{fill, statements},
     },
     Query, ended,
     session::Connected,
-    values::{BindRange as _, hex, ids_json},
+    values::{BindRange as _, hex, ids_json, literals},
 };
 use crate::{
     lifecycle::Retry,
@@ -92,7 +92,7 @@ impl Connected {
             .bind(claim.watermark.due.map(DbTime::micros))
             .bind(claim.limit);
         let mut tx = self.begin().await?;
-        let claimed = claim_due(&mut tx, due, &statements.claim, claim).await;
+        let claimed = claim_due(&outbox, &mut tx, due, claim).await;
         ended(tx, claimed).await
     }
 
@@ -118,9 +118,9 @@ impl Connected {
 ///
 /// The server reads a payload even to measure it, so the rows beyond the limit in bytes are simply dropped as they arrive.
 pub(super) async fn claim_due(
+    outbox: &Prepared,
     tx: &mut MySqlConnection,
     due: Query,
-    sql: &Arc<str>,
     claim: &Claim,
 ) -> Result<Vec<Claimed>, sqlx::Error> {
     let mut left = BytesLeft(claim.bytes);
@@ -133,20 +133,29 @@ pub(super) async fn claim_due(
     }
     drop(found);
     let mut rows = Claimed::read(&rows)?;
+    let lease = (claim.relay, claim.token, claim.lease);
+    lease_locked(outbox, tx, rows.iter_mut().collect(), lease).await?;
+    Ok(rows)
+}
+
+/// Leases rows that this transaction has locked and read, and counts the attempt in each.
+pub(super) async fn lease_locked(
+    outbox: &Prepared,
+    tx: &mut MySqlConnection,
+    mut rows: Vec<&mut Claimed>,
+    (relay, token, lease): (Uuid, Uuid, Duration),
+) -> Result<(), sqlx::Error> {
     if rows.is_empty() {
-        return Ok(rows);
+        return Ok(());
     }
     for row in &mut rows {
         row.attempts = (row.attempts + 1).min(MAX_COUNT.unsigned_abs());
     }
-    super::query(sql)
-        .bind(ids_json(rows.iter().map(|row| row.id)))
-        .bind(claim.token)
-        .bind(claim.relay)
-        .bind(micros(claim.lease))
-        .execute(tx)
-        .await?;
-    Ok(rows)
+    let sql = fill(&outbox.mysql().claim.claim, "token", &literals([token]));
+    let sql = fill(&sql, "relay", &literals([relay]));
+    let sql = fill(&sql, "lease", &micros(lease).to_string());
+    let sql = fill(&sql, "ids", &literals(rows.iter().map(|row| row.id)));
+    tx.execute(AssertSqlSafe(sql)).await.map(drop)
 }
 
 /// The [size](Claimed::bytes) of a row that has the columns of `Claimed`.

@@ -23,13 +23,12 @@ use super::{
         DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Position, Prepared,
         claim::BytesLeft,
         group_merge::Head,
-        micros,
-        row::{Columns as _, MAX_COUNT},
+        row::Columns as _,
         sql::fill,
     },
-    claim::bytes_of,
+    claim::{bytes_of, lease_locked},
     session::leave_snapshot,
-    values::{BindRange as _, hex, ids_json},
+    values::{BindRange as _, hex},
     variants::{for_routes, survey, survey_queues},
 };
 use crate::row::{
@@ -350,16 +349,7 @@ async fn take(
     (relay, token, lease): (Uuid, Uuid, Duration),
 ) -> Result<Vec<OrderedRow>, sqlx::Error> {
     let mut rows = OrderedRow::read(locked, |_| Ok(token))?;
-    for found in &mut rows {
-        found.row.attempts = (found.row.attempts + 1).min(MAX_COUNT.unsigned_abs());
-    }
-    if !rows.is_empty() {
-        let update = super::query(&outbox.mysql().claim.claim)
-            .bind(ids_json(rows.iter().map(|found| found.row.id)))
-            .bind(token)
-            .bind(relay)
-            .bind(micros(lease));
-        update.execute(tx).await?;
-    }
+    let locked = rows.iter_mut().map(|found| &mut found.row).collect();
+    lease_locked(outbox, tx, locked, (relay, token, lease)).await?;
     Ok(rows)
 }

@@ -81,7 +81,7 @@ async fn take(
     let statements = outbox.mysql();
     let ids = ids_json(ids.iter().copied());
     let due = super::query(&statements.listed.claimable).bind(ids.clone());
-    let claimed = claim_due(tx, due, &statements.claim.claim, claim).await?;
+    let claimed = claim_due(outbox, tx, due, claim).await?;
     if !claimed.is_empty() {
         return Ok(claimed.into());
     }

@@ -18,6 +18,7 @@ use crate::{Error, error::Context as _};
 pub(super) struct Connected {
     pub(super) outbox: Prepared,
     connection: MySqlConnection,
+    pub(super) server: Server,
     /// How long an operation keeps retrying when other transactions have locked its rows.
     pub(super) patience: Duration,
 }
@@ -45,6 +46,7 @@ impl Connected {
         Ok(Self {
             outbox: outbox.clone(),
             connection,
+            server,
             patience: limits.lock,
         })
     }

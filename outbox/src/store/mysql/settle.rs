@@ -4,11 +4,14 @@
 //! still repeat their conditions. No statement waits for another transaction's row, because the server measures lock timeouts in
 //! whole seconds.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use sqlx::{MySqlConnection, mysql::MySqlRow};
+use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, mysql::MySqlRow};
 use uuid::Uuid;
 
 use super::{
@@ -17,14 +20,15 @@ use super::{
         retry::{GIVE_WAY, retry},
         row::{Columns as _, stored},
         settle::RowAction,
-        sql::statements,
+        sql::{fill, statements},
     },
     Query, ended,
     session::Connected,
-    values::hex,
+    values::{hex, literals},
+    version::Server,
 };
 
-statements!("sql/settle.sql": free, held, renew, lock, delete, keep, remember, change);
+statements!("sql/settle.sql": free, held, renew, lock, delete, delete_all, of_claim, keep, remember, change);
 
 #[async_trait]
 impl Settles for Connected {
@@ -54,6 +58,20 @@ impl Connected {
         batch: &[Settlement],
         gives_way: bool,
     ) -> Result<Vec<Uuid>, sqlx::Error> {
+        let is_deleted = |settlement: &Settlement| {
+            matches!(RowAction::of(&settlement.verdict), RowAction::Delete)
+        };
+        if self.server == Server::MariaDb
+            && gives_way
+            && !batch.is_empty()
+            && batch.iter().all(is_deleted)
+            && self.delete_all(batch).await?
+        {
+            return Ok(batch
+                .iter()
+                .map(|settlement| settlement.lease.message)
+                .collect());
+        }
         let outbox = self.outbox.clone();
         let mut sorted = Sorted::default();
         for settlement in batch {
@@ -64,6 +82,28 @@ impl Connected {
         let mut tx = self.begin().await?;
         let settled = sorted.settle(&outbox, &mut tx, lock, gives_way).await;
         ended(tx, settled).await
+    }
+
+    /// Deletes the rows if this relay still holds all their leases. Otherwise it changes nothing and returns false.
+    async fn delete_all(&mut self, batch: &[Settlement]) -> Result<bool, sqlx::Error> {
+        let mut claims = BTreeMap::<Uuid, Vec<Uuid>>::new();
+        for Settlement { lease, .. } in batch {
+            claims.entry(lease.token).or_default().push(lease.message);
+        }
+        let statements = &self.outbox.mysql().settle;
+        let claims = claims.into_iter().map(|(token, ids)| {
+            let of_claim = fill(&statements.of_claim, "token", &literals([token]));
+            fill(&of_claim, "ids", &literals(ids))
+        });
+        let claims = Vec::from_iter(claims).join(" OR ");
+        let sql = [GIVE_WAY, &fill(&statements.delete_all, "claims", &claims)].concat();
+        let mut tx = self.begin().await?;
+        match tx.execute(AssertSqlSafe(sql)).await {
+            Ok(done) if done.rows_affected() != batch.len() as u64 => {
+                tx.rollback().await.map(|()| false)
+            }
+            done => ended(tx, done.map(|_| true)).await,
+        }
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) async fn take_one(
 ) -> Result<Reclaimed, sqlx::Error> {
     let statements = outbox.mysql();
     let due = super::query(&statements.testing.due).bind(id);
-    let rows = claim_due(tx, due, &statements.claim.claim, claim).await?;
+    let rows = claim_due(outbox, tx, due, claim).await?;
     if !rows.is_empty() {
         return Ok(rows.into());
     }

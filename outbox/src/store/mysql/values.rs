@@ -84,6 +84,12 @@ pub(super) fn hex(id: Uuid) -> String {
     id.simple().to_string()
 }
 
+/// Formats ids as a list of SQL literals.
+pub(super) fn literals(ids: impl IntoIterator<Item = Uuid>) -> String {
+    let literals = ids.into_iter().map(|id| format!("x'{}'", id.simple()));
+    Vec::from_iter(literals).join(",")
+}
+
 /// Formats ids as the JSON array that a statement's JSON_TABLE reads.
 pub(super) fn ids_json(ids: impl IntoIterator<Item = Uuid>) -> String {
     Value::from_iter(ids.into_iter().map(|id| json!(hex(id)))).to_string()

@@ -47,10 +47,14 @@ WHERE NOT {{is_paused(?, ?)}}
 {{lock_first_pending}};
 
 -- name: claim
-UPDATE {{rows_by_id(?, listed)}}
-SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.fencing_token = ?,
-    o.claimed_by = ?, o.retry_at = NULL, o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
-WHERE o.state = 'pending' AND o.unsettled = 0;
+-- Leases rows that the transaction has locked. The ids are part of the text. With JSON_TABLE this would be an UPDATE of two tables, which
+-- collects its rows first, and then looks each one up again.
+--
+-- The lease takes the place of `reserved`. A row that grew would split its full page, which writes four times as much to the redo log.
+UPDATE `outbox` AS o FORCE INDEX (PRIMARY)
+SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.fencing_token = <<token>>,
+    o.claimed_by = <<relay>>, o.retry_at = NULL, o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL <<lease>> MICROSECOND), o.reserved = NULL
+WHERE o.id IN (<<ids>>) AND o.state = 'pending' AND o.unsettled = 0;
 
 -- name: expired
 SELECT o.id, o.attempts, o.unsettled, {{bytes}}

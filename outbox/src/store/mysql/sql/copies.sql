@@ -80,7 +80,7 @@ ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 -- Like `remember` in `settle.sql`. A key from `replace` has no period, but `forget` in `purge.sql` leaves its stub while copies remain.
 UPDATE {{rows_by_id(?1, asked)}}
 SET o.state = 'delivered', o.copies = ?2, o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL, o.retry_at = NULL,
-    o.lane = 0, o.blocked_key = 0, o.share = 0, o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE,
+    o.lane = 0, o.blocked_key = 0, o.share = 0, o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE, o.reserved = NULL,
     o.remembered_until = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(IFNULL(o.dedup_window_ms, 0), 0), 3155760000000) * 1000 MICROSECOND,
     o.settled_at = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(IFNULL(o.dedup_window_ms, 0), 0), 3155760000000) * 1000 MICROSECOND
 WHERE o.state = 'pending' AND o.subscriber = '';

@@ -22,6 +22,15 @@ FOR UPDATE /*!80001 OF o */ NOWAIT;
 DELETE o FROM {{rows_of_leases}}
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
+-- name: delete_all
+-- Replaces `lock` and `delete` if all rows were delivered. <<claims>> is a copy of `of_claim` for each token. It must not wait for a lock,
+-- which only MariaDB can refuse.
+DELETE o FROM `outbox` AS o FORCE INDEX (PRIMARY)
+WHERE (<<claims>>) AND o.state = 'processing';
+
+-- name: of_claim
+o.id IN (<<ids>>) AND o.fencing_token = <<token>>;
+
 -- name: keep
 -- A delivered row leaves its key's queue, so that the key no longer counts as blocked.
 -- A dedup key without a period is freed; see `Envelope::options`.
