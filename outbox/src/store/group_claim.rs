@@ -1,20 +1,26 @@
-//! A claim from the lanes of several topics of an order group.
+//! A claim from the lanes of several topics of an order group, for one reader: a subscriber, or the unnamed handlers.
 //!
 //! From each lane, it takes the earliest rows of all topics together. It therefore leaves no earlier row of a claimed key behind, apart
-//! from those in keys' queues and in the topics that it does not merge.
+//! from those in keys' queues and in the queues that it does not merge.
+//!
+//! A reader has two queues in each topic: the published messages, and its copies. The claim merges at most one of them. While messages
+//! keep arriving, some are always waiting for their fan-out, so the claim reports from when each lane may have rows in the other queues.
+//! It does not end the lane there, because a fan-out that is stuck in one topic would then stop all keys of the group.
 
 use std::{ops::RangeInclusive, time::Duration};
 
 use uuid::Uuid;
 
 use super::{DbTime, OrderedRow};
-use crate::row::lane::LANES;
+use crate::row::{lane::LANES, route::Queue};
 
 #[derive(Debug)]
 pub(crate) struct GroupClaim {
     pub(crate) relay: Uuid,
     pub(crate) group: &'static str,
-    /// Sorted by topic.
+    /// The column `subscriber` of the reader's copies.
+    pub(crate) subscriber: &'static str,
+    /// Sorted by topic, and with one queue of each.
     pub(crate) members: Vec<GroupMember>,
     /// The index and the limit of each lane.
     pub(crate) lanes: Vec<(usize, u32)>,
@@ -26,14 +32,14 @@ pub(crate) struct GroupClaim {
     pub(crate) token: Uuid,
     pub(crate) lease: Duration,
     pub(crate) cutoff: Option<DbTime>,
-    /// It is worth trying the cheaper statement, which takes all waiting rows or none.
+    /// It is worth trying the cheaper statement, which takes all waiting rows or none. It reads no copies.
     pub(crate) expects_few: bool,
 }
 
-/// The published messages of one topic.
+/// The published messages of one topic, or the reader's copies of them.
 #[derive(Debug)]
 pub(crate) struct GroupMember {
-    pub(crate) topic: &'static str,
+    pub(crate) queue: Queue,
     pub(crate) versions: RangeInclusive<i32>,
     /// The token with which its lanes were restored.
     #[cfg_attr(
@@ -61,8 +67,8 @@ pub(crate) struct GroupRows {
     pub(crate) has_more: [bool; LANES],
     /// The lanes in which the claim has skipped no row, and no other relay can have claimed or blocked one.
     pub(crate) is_whole: [bool; LANES],
-    /// The handler has no undelivered message in any other queue of the recorded group.
-    pub(crate) are_others_empty: bool,
+    /// In each lane, the reader's other queues in the recorded group have no undelivered message that is due before this time.
+    pub(crate) others_from: [DbTime; LANES],
     /// The recorded group has topics that were not merged.
     pub(crate) is_split: bool,
     /// The cheaper statement was enough.

@@ -1,10 +1,25 @@
 //! Chooses the rows of a [`GroupClaim`] on MySQL and SQLite, which cannot merge several topics within a statement.
 //!
-//! The store reads the state of the group, and then the first rows of each *cell*, which is one lane of one topic. Both reads must see the
-//! same snapshot.
+//! The store reads the state of the group, and then the first rows of each *cell*, which is one lane of one topic. If a queue that is not
+//! merged has rows in its lanes, the store reads their due times too. All reads must see the same snapshot.
 
-use super::{GroupClaim, GroupRows, Position, row::Columns};
-use crate::row::lane::LANES;
+use serde_json::{Value, json};
+
+use super::{DbTime, GroupClaim, GroupRows, Position, row::Columns};
+use crate::row::{
+    lane::LANES,
+    route::{lane_column, lane_of_column},
+};
+
+/// Upper limit on the rows that a claim reads in the queues that it does not merge. If they have more, it proves no order.
+pub(super) const MOST_UNMERGED: u32 = 1_000;
+
+/// What a claim has to read.
+pub(super) struct Reads {
+    pub(super) cells: Vec<Cell>,
+    /// The lanes for the statement `unmerged`, as a JSON array of `[topic, subscriber, lane]`.
+    pub(super) unmerged: Option<String>,
+}
 
 /// A due row of a cell.
 #[derive(Debug, Clone, Copy)]
@@ -25,31 +40,39 @@ pub(super) struct Cell {
 }
 
 impl GroupClaim {
-    /// Returns the cells to read, and a result without rows. `recorded` has a row for each topic that the database records in the group:
-    /// its name, whether it is withheld or has rows without a lane, a bit for each lane that the relay holds, whether it may have
-    /// undelivered published messages, and the same for the copies of its unnamed handler.
-    pub(super) fn cells(
+    /// Returns what to read, and a result without rows. `recorded` has a row for each of the reader's queues in the recorded group:
+    /// its topic and subscriber, whether it is withheld, a bit for each lane that the relay holds, and whether it may have undelivered
+    /// rows without a lane, and in lanes.
+    pub(super) fn reads(
         &self,
         recorded: &[impl Columns],
-    ) -> Result<(Vec<Cell>, GroupRows), sqlx::Error> {
+    ) -> Result<(Reads, GroupRows), sqlx::Error> {
         let mut cells = Vec::new();
+        let mut unmerged = Vec::new();
+        let mut topics = 0;
+        let mut are_others_known = true;
         let mut result = GroupRows {
             is_whole: [true; LANES],
-            are_others_empty: true,
             ..GroupRows::default()
         };
         for row in recorded {
-            let topic = row.text(0)?;
-            let is_withheld = row.flag(1)?;
-            result.are_others_empty &= !row.flag(4)?;
-            let listed = self.members.iter().position(|it| it.topic == topic);
+            let queue = row.queue(0)?;
+            let has_unsorted = row.flag(4)?;
+            let is_withheld = row.flag(2)? || has_unsorted;
+            topics += usize::from(queue.is_published());
+            let mut members = self.members.iter();
+            let listed = members.position(|member| member.queue == queue.borrowed());
             let Some(member) = listed.filter(|_| !is_withheld) else {
-                result.is_split = true;
-                result.are_others_empty &= !row.flag(3)?;
+                are_others_known &= !has_unsorted;
+                if row.flag(5)? {
+                    unmerged.extend(self.lanes.iter().map(|(lane, _)| {
+                        json!([queue.topic, queue.subscriber, lane_column(Some(*lane))])
+                    }));
+                }
                 continue;
             };
             result.merged.push(member);
-            let held = row.maybe_big(2)?.unwrap_or_default();
+            let held = row.maybe_big(3)?.unwrap_or_default();
             for &(lane, limit) in &self.lanes {
                 let is_held = held & (1 << lane) != 0;
                 result.is_whole[lane] &= is_held;
@@ -63,7 +86,13 @@ impl GroupClaim {
                 }
             }
         }
-        Ok((cells, result))
+        result.is_split = result.merged.len() != topics;
+        if are_others_known {
+            result.others_from = [DbTime::NEVER; LANES];
+        }
+        let unmerged =
+            (are_others_known && !unmerged.is_empty()).then(|| Value::from(unmerged).to_string());
+        Ok((Reads { cells, unmerged }, result))
     }
 
     /// Keeps the rows to claim, in due order, each with the store's own data. A lane ends at its limit, or at the last row that was read
@@ -94,5 +123,21 @@ impl GroupClaim {
         if !result.unreadable.is_empty() {
             heads.clear();
         }
+    }
+}
+
+impl GroupRows {
+    /// Reads the result of the statement `unmerged`: a lane, the first due time of its undelivered rows, and how many rows were read.
+    pub(super) fn add_unmerged(&mut self, lanes: &[impl Columns]) -> Result<(), sqlx::Error> {
+        let mut rows = 0;
+        for row in lanes {
+            let lane = lane_of_column(row.small(0)?).ok_or(sqlx::Error::RowNotFound)?;
+            self.others_from[lane] = row.maybe_time(1)?.unwrap_or(DbTime::NEVER);
+            rows += row.rows(2)?;
+        }
+        if rows >= u64::from(MOST_UNMERGED) {
+            self.others_from = Default::default();
+        }
+        Ok(())
     }
 }

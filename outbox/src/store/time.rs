@@ -10,6 +10,9 @@ pub(crate) struct DbTime {
 }
 
 impl DbTime {
+    /// Later than the due time of any message, in the year 10,000.
+    pub(crate) const NEVER: Self = Self::from_micros(253_402_300_800_000_000);
+
     pub(crate) const fn from_micros(micros: i64) -> Self {
         Self { micros }
     }

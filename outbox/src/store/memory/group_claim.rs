@@ -2,8 +2,8 @@
 
 use super::{Locked, table::Table};
 use crate::{
-    row::route::Queue,
-    store::{GroupClaim, GroupRows, claim::BytesLeft},
+    row::{lane::LANES, route::Queue},
+    store::{DbTime, GroupClaim, GroupRows, claim::BytesLeft},
 };
 
 impl Table {
@@ -12,12 +12,13 @@ impl Table {
         let snapshot = self.snapshot();
         let until = self.deadline(claim.lease);
         let merged: Vec<_> = (0..members.len())
-            .filter(|n| !self.paused.contains(members[*n].topic))
+            .filter(|n| !self.paused.contains(members[*n].queue.topic))
+            .filter(|n| !self.has_subscribers(members[*n].queue))
             .collect();
         let holds = |n: usize, lane| {
             self.holds(
                 claim.relay,
-                Queue::published(members[n].topic),
+                members[n].queue,
                 lane,
                 Some(members[n].held_by),
             )
@@ -29,7 +30,7 @@ impl Table {
             let mut ends = Vec::new();
             for &n in &merged {
                 let member = &members[n];
-                let mut rows = self.of(Queue::published(members[n].topic));
+                let mut rows = self.of(members[n].queue);
                 rows.retain(|row| {
                     row.lane == Some(lane)
                         && row.is_waiting()
@@ -85,24 +86,32 @@ impl Table {
         for cell in cells.chunk_by(|one, other| one.0 == other.0) {
             let member = &members[cell[0].0.0];
             let number = cell[0].0.1;
-            let lane = self.lane(Queue::published(member.topic), number);
+            let lane = self.lane(member.queue, number);
             lane.in_flight = member.in_flight[number].clone();
             lane.leased_until = until;
             lane.in_flight.extend(cell.iter().map(|it| it.1));
         }
-        let others: Vec<_> = self
-            .topics
-            .iter()
-            .filter(|(topic, row)| {
-                row.group.as_deref() == Some(claim.group)
-                    && merged.iter().all(|n| members[*n].topic != *topic)
-            })
-            .collect();
+        let recorded = self.topics.iter();
+        let recorded = recorded.filter(|(_, row)| row.group.as_deref() == Some(claim.group));
+        let recorded: Vec<_> = recorded.map(|(topic, _)| topic.as_str()).collect();
+        let mut others_from = [DbTime::NEVER; LANES];
+        for &topic in &recorded {
+            for subscriber in ["", claim.subscriber] {
+                let queue = Queue { topic, subscriber };
+                if merged.iter().any(|n| members[*n].queue == queue) {
+                    continue;
+                }
+                for row in self.of(queue) {
+                    let lanes = row.lane.map_or(0..LANES, |lane| lane..lane + 1);
+                    for from in &mut others_from[lanes] {
+                        *from = row.due_at.min(*from);
+                    }
+                }
+            }
+        }
         Ok(GroupRows {
-            are_others_empty: others
-                .iter()
-                .all(|(topic, _)| self.of(Queue::published(topic)).is_empty()),
-            is_split: !others.is_empty(),
+            others_from,
+            is_split: merged.len() != recorded.len(),
             merged,
             ..result
         })

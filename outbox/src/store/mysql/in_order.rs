@@ -22,7 +22,7 @@ use super::{
     super::{
         DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Position, Prepared,
         claim::BytesLeft,
-        group_merge::Head,
+        group_merge::{Head, MOST_UNMERGED, Reads},
         row::Columns as _,
         sql::fill,
     },
@@ -33,7 +33,7 @@ use super::{
 };
 use crate::row::{
     lane::LaneKey,
-    route::{Queue, Route, lane_column},
+    route::{Route, lane_column},
 };
 
 /// Upper limit on the routes that one statement reads.
@@ -54,6 +54,14 @@ pub(super) enum Purpose {
 
 /// A lane, or the queue of one of its keys.
 type Place = (usize, Option<LaneKey>);
+
+/// A row that the snapshot has shown to be next.
+#[derive(Clone, Copy)]
+struct Selected {
+    id: Uuid,
+    place: Place,
+    is_copy: bool,
+}
 
 /// What became of a selected row.
 enum Locked {
@@ -85,9 +93,13 @@ pub(super) async fn claim_group(
 ) -> Result<GroupRows, sqlx::Error> {
     let recorded = super::query(&outbox.mysql().lanes.group)
         .bind(claim.relay)
-        .bind(claim.group);
-    let (cells, mut result) = claim.cells(&recorded.fetch_all(&mut *tx).await?)?;
-    let queue_of = |member: usize| Queue::published(claim.members[member].topic);
+        .bind(json!(["", claim.subscriber]).to_string())
+        .bind(claim.group)
+        .bind(claim.subscriber)
+        .bind(claim.subscriber);
+    let (Reads { cells, unmerged }, mut result) =
+        claim.reads(&recorded.fetch_all(&mut *tx).await?)?;
+    let queue_of = |member: usize| claim.members[member].queue;
     let parts: Vec<_> = cells
         .iter()
         .map(|cell| (queue_of(cell.member), (Some(cell.lane), None)))
@@ -123,10 +135,19 @@ pub(super) async fn claim_group(
     let mut heads = Vec::from_iter(heads);
     claim.choose(&mut heads, &mut result);
 
-    let selected = heads
-        .iter()
-        .map(|(head, ())| (head.position.2, (head.cell.lane, None)));
-    let holder = (claim.relay, "");
+    if let Some(lanes) = unmerged.filter(|_| !heads.is_empty()) {
+        let unmerged = super::query(&outbox.mysql().lanes.unmerged)
+            .bind(lanes)
+            .bind(MOST_UNMERGED);
+        result.add_unmerged(&unmerged.fetch_all(&mut *tx).await?)?;
+    }
+
+    let selected = heads.iter().map(|(head, ())| Selected {
+        id: head.position.2,
+        place: (head.cell.lane, None),
+        is_copy: !queue_of(head.cell.member).is_published(),
+    });
+    let holder = (claim.relay, claim.subscriber);
     let locked = lock(
         outbox,
         &mut *tx,
@@ -176,7 +197,7 @@ pub(super) async fn lock_next(
     let is_cut = locked.len() < selected.len();
     let mut rows = Vec::new();
     let mut stopped = HashSet::new();
-    for ((_, place), locked) in selected.into_iter().zip(locked) {
+    for (Selected { place, .. }, locked) in selected.into_iter().zip(locked) {
         match locked {
             Locked::Row(row) if !stopped.contains(&place) => rows.push(row),
             Locked::AwaitsRetry => _ = stopped.insert(place),
@@ -192,7 +213,7 @@ async fn select(
     tx: &mut MySqlConnection,
     claim: &OrderedClaim,
     purpose: Purpose,
-) -> Result<Vec<(Uuid, Place)>, sqlx::Error> {
+) -> Result<Vec<Selected>, sqlx::Error> {
     let mut parts = vec![(None, None)];
     let mut room = HashMap::new();
     for scan in &claim.scans {
@@ -231,7 +252,8 @@ async fn select(
         };
         let room = room.entry(place).or_default();
         if *room > 0 && is_readable(route) {
-            selected.push((id, place));
+            let is_copy = !claim.queue.is_published();
+            selected.push(Selected { id, place, is_copy });
             *room -= 1;
         } else {
             *room = 0;
@@ -269,12 +291,12 @@ async fn due<'r>(
     Ok(found)
 }
 
-/// Leaves the snapshot, and locks the selected rows of a subscriber for the relay that holds their lanes. The result follows the
-/// selection, and ends at the limit in bytes, or before a row that another transaction has locked.
+/// Leaves the snapshot, and locks the selected rows for the relay that holds their lanes. `subscriber` is that of the copies. The result
+/// follows the selection, and ends at the limit in bytes, or before a row that another transaction has locked.
 async fn lock(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
-    selected: &[(Uuid, Place)],
+    selected: &[Selected],
     (relay, subscriber): (Uuid, &str),
     bytes: u32,
     purpose: Purpose,
@@ -299,11 +321,13 @@ async fn lock(
         } else {
             (rest, "SKIP LOCKED")
         };
-        let listed = asked.iter().map(|&(id, (lane, key))| {
+        let listed = asked.iter().map(|row| {
+            let (lane, key) = row.place;
             json!([
-                hex(id),
+                hex(row.id),
                 lane_column(Some(lane)),
-                key.map_or(0, LaneKey::column)
+                key.map_or(0, LaneKey::column),
+                u8::from(row.is_copy)
             ])
         });
         let query = super::query(&fill(sql, "unless_locked", clause).into())
@@ -321,7 +345,7 @@ async fn lock(
                 rows.insert(id, Locked::Row(row));
             }
         }
-        for (id, place) in asked {
+        for Selected { id, place, .. } in asked {
             // Without a wait, a locked row cannot be told from one that is gone.
             let Some(row) = rows.remove(id).or(waits.then_some(Locked::Gone)) else {
                 break;

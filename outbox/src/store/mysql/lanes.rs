@@ -28,7 +28,8 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, leave, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, group, due, lock, unsorted, spread,
+    holders, take, keep, leave, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, group, unmerged, due,
+    lock, unsorted, spread,
 );
 
 #[async_trait]

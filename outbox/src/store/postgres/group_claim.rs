@@ -20,14 +20,12 @@ use crate::row::{lane::LANES, route::lane_of_column};
 
 statements!("sql/group_claim.sql": all, merge);
 
-/// The watermark of a cell that must not be read, in the year 5138. A NULL would make every subscript scan the array.
-const NEVER: DbTime = DbTime::from_micros(100_000_000_000_000_000);
-
 // The indexes of the columns of `all`.
 const CELL: usize = Claimed::NOW + 9;
 const RECORDED_CELLS: usize = Claimed::NOW + 10;
 
 // Those of `merge`.
+const OTHERS_FROM: usize = 6;
 const HAS_MORE: usize = Claimed::NOW + 3;
 const LANE: usize = Claimed::NOW + 6;
 const KIND: usize = Claimed::NOW + 7;
@@ -76,7 +74,7 @@ impl Connected {
         let mut result = GroupRows {
             merged: (0..members.len()).collect(),
             is_whole: [true; LANES],
-            are_others_empty: true,
+            others_from: [DbTime::NEVER; LANES],
             has_taken_all: true,
             ..GroupRows::default()
         };
@@ -100,11 +98,14 @@ impl Connected {
         let mut found = Vec::new();
         let mut snapshot = None;
         let mut recorded = [const { Vec::new() }; LANES];
+        let mut are_others_known = false;
+        let mut others_from = [DbTime::NEVER; LANES];
+        // A NULL for a cell that must not be read would make every subscript scan the array.
         let cells = claim.lanes.iter().flat_map(|(lane, _)| {
             claim
                 .members
                 .iter()
-                .map(|it| it.watermarks[*lane].unwrap_or(NEVER))
+                .map(|it| it.watermarks[*lane].unwrap_or(DbTime::NEVER))
         });
         let query = query(
             &self.outbox,
@@ -113,7 +114,9 @@ impl Connected {
             cells.collect::<Vec<_>>(),
         )
         .bind(claim.token)
-        .bind(NEVER);
+        .bind(DbTime::NEVER)
+        .bind(column(&claim.members, |member| member.queue.subscriber))
+        .bind(claim.subscriber);
         self.run_for_each(query, |row| {
             let lane = || lane_of_column(row.small(LANE)?).ok_or(sqlx::Error::RowNotFound);
             match row.try_get_unchecked(KIND)? {
@@ -125,6 +128,7 @@ impl Connected {
                 "lane" => {
                     let lane = lane()?;
                     recorded[lane] = positions(row, TOPICS)?;
+                    others_from[lane] = row.maybe_time(OTHERS_FROM)?.unwrap_or(DbTime::NEVER);
                     result.has_more[lane] = row.flag(HAS_MORE)?;
                     result.is_whole[lane] = row.flag(IS_COMPLETE)?;
                 }
@@ -132,13 +136,16 @@ impl Connected {
                     result.merged = positions(row, TOPICS)?;
                     result.unreadable = positions(row, UNKNOWN)?;
                     result.is_split = row.count(NUMBER)? as usize != result.merged.len();
-                    result.are_others_empty = row.flag(IS_COMPLETE)?;
+                    are_others_known = row.flag(IS_COMPLETE)?;
                     snapshot = snapshot_in(row)?;
                 }
             }
             Ok(())
         })
         .await?;
+        if are_others_known {
+            result.others_from = others_from;
+        }
         for (lane, member, row) in found {
             result.add(
                 lane,
@@ -183,7 +190,7 @@ fn query(outbox: &Prepared, sql: &Arc<str>, claim: &GroupClaim, watermarks: Vec<
     }
     super::query(outbox, sql)
         .bind(claim.group)
-        .bind(column(members, |it| it.topic))
+        .bind(column(members, |it| it.queue.topic))
         .bind(column(members, |it| it.held_by))
         .bind(column(members, |it| i64::from(it.depth)))
         .bind(column(members, |it| *it.versions.start()))

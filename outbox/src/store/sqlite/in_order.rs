@@ -12,8 +12,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Prepared, claim::BytesLeft,
-        group_merge::Head, row::Columns as _,
+        DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Prepared,
+        claim::BytesLeft,
+        group_merge::{Head, MOST_UNMERGED, Reads},
+        row::Columns as _,
     },
     lanes::read_lanes,
     packed::{Packed, unpacked},
@@ -67,17 +69,9 @@ pub(super) async fn next(
         .collect();
     let places = scans
         .iter()
-        .map(|scan| (claim.queue.topic, scan.number, scan.blocked_key));
+        .map(|scan| (claim.queue, scan.number, scan.blocked_key));
     let depth = scans.iter().map(|scan| scan.limit).max().unwrap_or(0);
-    let of_scans = due(
-        outbox,
-        tx,
-        claim.queue.subscriber,
-        places.collect(),
-        depth,
-        claim.cutoff,
-    )
-    .await?;
+    let of_scans = due(outbox, tx, places.collect(), depth, claim.cutoff).await?;
     let mut rows = Vec::new();
     for (scan, mut first) in scans.into_iter().zip(of_scans) {
         first.sort_unstable();
@@ -105,25 +99,24 @@ pub(super) async fn next(
     .to_string())
 }
 
-/// Reads the first `depth` due rows of each variant in each place: a topic, a lane and a blocked key.
+/// Reads the first `depth` due rows of each variant in each place: a queue, a lane and a blocked key.
 async fn due(
     outbox: &Prepared,
     tx: &mut SqliteConnection,
-    subscriber: &str,
-    places: Vec<(&str, usize, Option<LaneKey>)>,
+    places: Vec<(Queue, usize, Option<LaneKey>)>,
     depth: u32,
     cutoff: Option<DbTime>,
 ) -> Result<Vec<Vec<Next>>, sqlx::Error> {
-    let listed = places.iter().map(|&(topic, lane, key)| {
+    let listed = places.iter().map(|&(queue, lane, key)| {
         (
-            topic,
+            queue.topic,
+            queue.subscriber,
             lane_column(Some(lane)),
             key.map_or(0, LaneKey::column),
         )
     });
     let due = super::query(&outbox.sqlite().lanes.due)
         .bind(json!(Vec::from_iter(listed)).to_string())
-        .bind(subscriber)
         .bind(cutoff.map(DbTime::floor_millis))
         .bind(depth);
     let mut of_places: Vec<_> = places.iter().map(|_| Vec::new()).collect();
@@ -153,13 +146,15 @@ pub(super) async fn claim_group(
 ) -> Result<GroupRows, sqlx::Error> {
     let recorded = super::query(&outbox.sqlite().lanes.group)
         .bind(claim.group)
-        .bind(claim.relay.to_string());
-    let (cells, mut result) = claim.cells(&recorded.fetch_all(&mut *tx).await?)?;
+        .bind(claim.relay.to_string())
+        .bind(claim.subscriber);
+    let (Reads { cells, unmerged }, mut result) =
+        claim.reads(&recorded.fetch_all(&mut *tx).await?)?;
     let places = cells
         .iter()
-        .map(|cell| (claim.members[cell.member].topic, cell.lane, None));
+        .map(|cell| (claim.members[cell.member].queue, cell.lane, None));
     let depth = cells.iter().map(|cell| cell.depth).max().unwrap_or(0);
-    let of_cells = due(outbox, tx, "", places.collect(), depth, claim.cutoff).await?;
+    let of_cells = due(outbox, tx, places.collect(), depth, claim.cutoff).await?;
     let mut heads = Vec::new();
     for (cell, rows) in cells.into_iter().zip(of_cells) {
         let versions = &claim.members[cell.member].versions;
@@ -177,6 +172,12 @@ pub(super) async fn claim_group(
     heads.retain(|(_, bytes)| left.takes(*bytes));
     if heads.is_empty() {
         return Ok(result);
+    }
+    if let Some(lanes) = unmerged {
+        let unmerged = super::query(&outbox.sqlite().lanes.unmerged)
+            .bind(lanes)
+            .bind(MOST_UNMERGED);
+        result.add_unmerged(&unmerged.fetch_all(&mut *tx).await?)?;
     }
     let members: HashMap<_, _> = heads
         .iter()

@@ -25,8 +25,8 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    take, keep, leave, live, free_expired, restore, lines, probe, held, group, due, claim, claimed, claimed_at_once,
-    unsorted, spread,
+    take, keep, leave, live, free_expired, restore, lines, probe, held, group, unmerged, due, claim, claimed,
+    claimed_at_once, unsorted, spread,
 );
 
 #[async_trait]

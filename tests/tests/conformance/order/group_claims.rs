@@ -39,7 +39,7 @@ on_every_database! {
 }
 
 #[outbox::event(prefix = "lab", ordered)]
-enum Step {
+pub(super) enum Step {
     A {
         #[outbox(key)]
         name: String,
@@ -62,9 +62,9 @@ enum Step {
     },
 }
 
-const TOPICS: [&str; 4] = ["lab.a", "lab.b", "lab.c", "lab.d"];
+pub(super) const TOPICS: [&str; 4] = ["lab.a", "lab.b", "lab.c", "lab.d"];
 
-fn step(variant: usize, name: &str, number: i64) -> Step {
+pub(super) fn step(variant: usize, name: &str, number: i64) -> Step {
     let name = name.to_owned();
     match variant {
         0 => Step::A { name, number },
@@ -75,7 +75,7 @@ fn step(variant: usize, name: &str, number: i64) -> Step {
 }
 
 #[outbox::handler]
-async fn on_any(
+pub(super) async fn on_any(
     it: Step,
     State(recorder): State<Recorder>,
     delivery: Delivery,
@@ -103,7 +103,7 @@ static OLDER: Router<Recorder> = outbox::router![on_a, on_b, on_c];
 static FIRST_HALF: Router<Recorder> = outbox::router![on_a, on_b];
 static SECOND_HALF: Router<Recorder> = outbox::router![on_c, on_d];
 
-fn numbers(recorder: &Recorder, name: &str) -> Vec<i64> {
+pub(super) fn numbers(recorder: &Recorder, name: &str) -> Vec<i64> {
     let calls = recorder.calls().into_iter();
     calls
         .filter(|call| call.name == name)
@@ -112,7 +112,7 @@ fn numbers(recorder: &Recorder, name: &str) -> Vec<i64> {
 }
 
 /// Publishes these events, and changes the first of them before the commit.
-async fn publish_changed(db: &Db, steps: &[Step], change: &str) {
+pub(super) async fn publish_changed(db: &Db, steps: &[Step], change: &str) {
     let mut tx = db.begin().await;
     let (first, outbox) = (
         steps[0].publication().dedup_key("changed", Duration::ZERO),
@@ -130,7 +130,7 @@ async fn publish_changed(db: &Db, steps: &[Step], change: &str) {
     tx.commit().await;
 }
 
-async fn is_blocked(db: &Db, topic: &str) {
+pub(super) async fn is_blocked(db: &Db, topic: &str) {
     let blocked = format!("topic = '{topic}' AND blocked_key <> 0");
     eventually(LONG, || db.count(&blocked), |rows| *rows > 0).await;
 }
@@ -373,15 +373,15 @@ async fn keys_behind_postponed_or_paused_events_are_not_claimed(db: Db) {
 /// In its topic, the late event waits behind the last one, which waits for the middle one, which finds the late one in the table.
 async fn a_late_commit_does_not_make_events_wait_for_each_other(db: Db) {
     let (gate, recorder) = Recorder::gated();
-    // While an unserved topic has a message, every event is checked in the table.
+    // While an unserved topic has a message without a lane, every event is checked in the table.
     drop(relay!(db, WHOLE, recorder));
-    db.publish_all(&[
+    let steps = [
         step(3, "other", 0),
         step(0, "a", 1),
         step(2, "a", 3),
         step(1, "a", 4),
-    ])
-    .await;
+    ];
+    publish_changed(&db, &steps, "lane = 0, fencing_token = NULL").await;
     let relay = relay!(db, OLDER, recorder).spawn();
     has_claimed(&relay, 3).await;
     recorder.started(1).await;

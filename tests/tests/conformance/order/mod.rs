@@ -5,6 +5,7 @@ mod busy_lanes;
 mod clock;
 mod group_claims;
 mod group_drains;
+mod group_subscribers;
 mod groups;
 mod in_hand;
 mod lanes;

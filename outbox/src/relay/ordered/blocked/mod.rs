@@ -39,7 +39,7 @@ pub(super) struct BlockedKeys<'r> {
     /// The blocked keys themselves, which the deliveries share.
     states: &'r [TopicState],
     pub(super) topics: Vec<TopicKeys>,
-    /// For each order group, the earliest time for the next search for keys that wait for another topic.
+    /// By the first topic of each order group, the earliest time for the next search for keys that wait for another topic.
     next_search_at: HashMap<usize, Instant>,
 }
 

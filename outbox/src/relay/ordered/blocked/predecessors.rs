@@ -29,13 +29,15 @@ impl BlockedKeys<'_> {
     pub(in crate::relay::ordered) async fn find_waiting_predecessors(
         &mut self,
         connection: &mut Connection,
-        group: usize,
         members: &[usize],
     ) -> Result<(), Error> {
+        let Some(&first) = members.first() else {
+            return Ok(());
+        };
         let began = Instant::now();
         if self
             .next_search_at
-            .get(&group)
+            .get(&first)
             .is_some_and(|at| began < *at)
         {
             return Ok(());
@@ -62,7 +64,7 @@ impl BlockedKeys<'_> {
             self.states[*topic].set_behind_predecessors(found.next().unwrap_or_default());
         }
         self.next_search_at
-            .insert(group, Instant::now() + REST * began.elapsed());
+            .insert(first, Instant::now() + REST * began.elapsed());
         match failure {
             Some(error) if connection.affects_all(&error) => return Err(error),
             // The keys are claimed instead, and their checks report a lasting failure.

@@ -17,14 +17,17 @@ impl LaneClaims<'_> {
     ) -> Result<(), Error> {
         let run = self.run;
         let ordered = &self.run.setup.ordered;
-        // Elsewhere, an empty claim costs more than the overview, and on SQLite it takes the write lock.
-        let merges_unseen = run.setup.store.has_merged_claims();
+        // Elsewhere, and for copies, an empty claim costs more than the overview. On SQLite it takes the write lock.
+        let merges_unseen = |topic: usize| {
+            run.setup.store.has_merged_claims() && ordered[topic].queue.is_published()
+        };
         let topics: Vec<_> = (0..ordered.len())
             .filter(|&topic| match is_poll {
                 true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
                 false => {
                     self.topics[topic].overview.is_none()
-                        && !(merges_unseen && self.topics[topic].claimed_by == ClaimedBy::Merge)
+                        && !(merges_unseen(topic)
+                            && self.topics[topic].claimed_by == ClaimedBy::Merge)
                         && self.topics[topic].due.is_empty()
                         && (0..LANES).any(|lane| held.holds.is_open(topic, lane))
                 }

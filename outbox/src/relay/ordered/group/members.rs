@@ -124,7 +124,7 @@ impl GroupClaims {
         let run = claims.run;
         let group = &self.groups[group];
         let now = Instant::now();
-        if !group.subscriber.is_empty() || group.members.len() < 2 {
+        if group.members.len() < 2 {
             return Vec::new();
         }
         let mut topics = group.members.clone();
@@ -137,6 +137,8 @@ impl GroupClaims {
                 // One handler's limits must not slow the others down.
                 && (has_one_handler || served.claim_limit() >= SMALLEST_PART)
         });
+        // After a topic has lost its subscribers, the copies that are left have claims of their own.
+        topics.dedup_by_key(|topic| run.setup.ordered[*topic].queue.topic);
         if topics.len() < 2 {
             topics.clear();
         }

@@ -161,7 +161,7 @@ impl GroupClaims {
             let versions = &claims.run.setup.served[ordered.served()];
             positions[topic] = Some(members.len());
             members.push(GroupMember {
-                topic: ordered.queue.topic,
+                queue: ordered.queue,
                 versions: versions[0].route.variant.version
                     ..=versions[versions.len() - 1].route.variant.version,
                 held_by: held.holds.token(topic),
@@ -196,9 +196,11 @@ impl GroupClaims {
             .iter()
             .zip(&limits.per_lane)
             .filter(|(_, limit)| **limit > 0);
+        let has_copies = members.iter().any(|member| !member.queue.is_published());
         GroupClaim {
             relay: run.id,
             group: self.groups[group].name.unwrap_or_default(),
+            subscriber: self.groups[group].subscriber,
             members,
             lanes: lanes
                 .map(|(lane, limit)| (*lane, number_of(*limit)))
@@ -208,7 +210,7 @@ impl GroupClaims {
             token: Uuid::new_v4(),
             lease: run.setup.config.lease,
             cutoff: claims.cutoff,
-            expects_few: self.groups[group].expects_few_from <= Instant::now(),
+            expects_few: !has_copies && self.groups[group].expects_few_from <= Instant::now(),
         }
     }
 
@@ -309,8 +311,7 @@ impl GroupClaims {
         since: u64,
     ) {
         let is_proven: [bool; LANES] = array::from_fn(|lane| {
-            found.are_others_empty
-                && found.is_whole[lane]
+            found.is_whole[lane]
                 && found
                     .merged
                     .iter()
@@ -321,8 +322,9 @@ impl GroupClaims {
         let mut of_topics: Vec<_> = topics.iter().map(|_| Vec::new()).collect();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
             let key = LaneKey::of(row.row.key.as_deref());
-            let is_proven =
-                is_proven[key.lane()] && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
+            let is_proven = is_proven[key.lane()]
+                && row.row.due_at < found.others_from[key.lane()]
+                && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
             let proof = is_proven.then_some(Proof {
                 since,
                 is_split: found.is_split,

@@ -18,10 +18,11 @@ use super::claim::LaneClaims;
 use crate::{
     relay::{
         scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
+        setup::Setup,
         state::lanes::{GroupLoad, LaneStates},
         support::log_limit::LogLimiter,
     },
-    row::lane::LANES,
+    row::{lane::LANES, route::UNNAMED},
 };
 
 #[derive(Default)]
@@ -31,13 +32,15 @@ pub(super) struct GroupClaims {
     failures: LogLimiter,
 }
 
-/// The topics of one order group that the relay serves for one subscriber.
+/// The queues of one order group that the relay serves for one reader. Those of the unnamed handlers are the published messages, and
+/// their copies in the topics that also have subscribers.
 pub(super) struct Group {
     /// `None` for a lone topic.
     pub(super) name: Option<&'static str>,
+    /// The column `subscriber` of the reader's copies.
     subscriber: &'static str,
     /// Indexes in `Setup::ordered`. They are sorted by name, which is the order in which statements lock lanes.
-    pub(super) members: Vec<usize>,
+    members: Vec<usize>,
     /// See [`GroupClaim::expects_few`](crate::store::GroupClaim::expects_few).
     expects_few_from: Instant,
     load: Arc<GroupLoad>,
@@ -60,8 +63,13 @@ impl Group {
         for topic in topics {
             let queue = ordered[topic].queue;
             let name = run.setup.subscribed.group_of(queue.topic);
-            let known = groups.iter().position(|it| {
-                name.is_some() && (it.name, it.subscriber) == (name, queue.subscriber)
+            let subscriber = if queue.is_published() {
+                UNNAMED
+            } else {
+                queue.subscriber
+            };
+            let known = groups.iter().position(|group| {
+                name.is_some() && (group.name, group.subscriber) == (name, subscriber)
             });
             let index = known.unwrap_or(groups.len());
             claims.topics[topic].group = index;
@@ -71,7 +79,7 @@ impl Group {
             if known.is_none() {
                 groups.push(Self {
                     name,
-                    subscriber: queue.subscriber,
+                    subscriber,
                     members: Vec::new(),
                     expects_few_from: Instant::now(),
                     load: Arc::new(GroupLoad {
@@ -87,5 +95,15 @@ impl Group {
             groups[index].members.push(topic);
         }
         groups
+    }
+
+    /// The members with published messages, or else those with copies.
+    pub(super) fn members_of_kind(
+        &self,
+        setup: &Setup,
+        is_published: bool,
+    ) -> impl Iterator<Item = usize> {
+        let members = self.members.iter().copied();
+        members.filter(move |topic| setup.ordered[*topic].queue.is_published() == is_published)
     }
 }

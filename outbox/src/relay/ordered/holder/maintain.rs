@@ -123,10 +123,16 @@ impl LaneHolder<'_> {
             blocked,
             ..
         } = &mut self.held;
-        for (index, group) in self.groups.groups.iter().enumerate() {
-            if group.name.is_some() {
+        for group in self
+            .groups
+            .groups
+            .iter()
+            .filter(|group| group.name.is_some())
+        {
+            for is_published in [true, false] {
+                let members = Vec::from_iter(group.members_of_kind(&self.run.setup, is_published));
                 blocked
-                    .find_waiting_predecessors(connection, index, &group.members)
+                    .find_waiting_predecessors(connection, &members)
                     .await?;
             }
         }
@@ -156,7 +162,10 @@ impl LaneHolder<'_> {
             readers, failures, ..
         } = &self.held;
         let facts = self.claims.topics.iter().enumerate().map(|(index, topic)| {
-            let mut members = self.groups.groups[topic.group].members.iter().copied();
+            // Other services may share the fan-out, and so have another quota of its lanes.
+            let setup = &self.run.setup;
+            let is_published = setup.ordered[index].queue.is_published();
+            let mut members = self.groups.groups[topic.group].members_of_kind(setup, is_published);
             let first = members.find(|it| readers.is_served(*it));
             TopicFacts {
                 calls_handler: readers.of(index) == Readers::One,

@@ -65,11 +65,13 @@ CONCAT('$[', IF(<<1>> IS NULL, 1000, JSON_LENGTH(o.errors) - (JSON_LENGTH(o.erro
 
 -- name: lock_in_held_lane
 -- Locks the listed rows and their lanes, if the rows are still in their places and the relay holds the lanes. Binds a JSON array of
--- `[id, lane, blocked_key]`, the subscriber and the relay.
-FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane INT PATH '$[1]', blocked_key BIGINT PATH '$[2]')) AS listed
+-- `[id, lane, blocked_key, 1 for a copy]`, the subscriber of the copies, and the relay.
+FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane INT PATH '$[1]', blocked_key BIGINT PATH '$[2]',
+    is_copy INT PATH '$[3]')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = o.topic AND l.subscriber = o.subscriber AND l.lane = o.lane
-WHERE o.subscriber = ? AND o.lane = listed.lane AND o.blocked_key = listed.blocked_key AND o.state = 'pending' AND o.unsettled = 0
+WHERE IF(listed.is_copy, o.subscriber = ?, o.subscriber = '')
+    AND o.lane = listed.lane AND o.blocked_key = listed.blocked_key AND o.state = 'pending' AND o.unsettled = 0
     AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)
 FOR UPDATE /*!80001 OF l, o */ <<unless_locked>>;
 

@@ -129,19 +129,34 @@ WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND 
 UPDATE `outbox` FORCE INDEX (PRIMARY) SET unsettled = 2 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing';
 
 -- name: group
--- Binds the relay and an order group. Returns what `GroupClaim::cells` reads. The index has the phase after the route, so any row in a
--- lane counts as undelivered. Stubs are in no lane.
-SELECT t.topic,
-    {{is_paused(t.topic, '')}}
-    OR (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = t.topic LIMIT 1)
-    OR (SELECT outage.until > UTC_TIMESTAMP(6) FROM `outbox_outages` AS outage WHERE outage.topic = t.topic AND outage.subscriber = '')
-    OR {{lane_may_have_work(t, 0)}},
+-- Binds the relay, a JSON array of the reader's two values of `subscriber`, an order group, and twice the second of those values. Returns
+-- what `GroupClaim::reads` expects. The index has the phase after the route, so any row in a lane may be undelivered. Stubs are in no lane.
+SELECT q.topic, q.subscriber,
+    {{is_paused(q.topic, q.subscriber)}}
+    OR q.subscriber = '' AND (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = q.topic LIMIT 1)
+    OR (SELECT outage.until > UTC_TIMESTAMP(6) FROM `outbox_outages` AS outage
+        WHERE outage.topic = q.topic AND outage.subscriber = IF(q.subscriber = '(unnamed)', '', q.subscriber)),
     (SELECT CAST(BIT_OR(1 << (l.lane - 1)) AS SIGNED) FROM `outbox_lanes` AS l
-        WHERE l.topic = t.topic AND l.subscriber = '' AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)),
-    (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = t.topic AND o.subscriber = '' AND o.lane > 0 LIMIT 1)
-    OR {{lane_may_have_work(t, 0)}},
-    (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = t.topic AND o.subscriber = '(unnamed)' LIMIT 1)
-FROM (SELECT topic, {{ascii('')}} AS subscriber FROM `outbox_topics` WHERE order_group = ?) AS t;
+        WHERE l.topic = q.topic AND l.subscriber = q.subscriber AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)),
+    {{lane_may_have_work(q, 0)}},
+    (SELECT 1 FROM `outbox` AS o FORCE INDEX (route) WHERE o.topic = q.topic AND o.subscriber = q.subscriber AND o.lane > 0 LIMIT 1)
+FROM (
+    SELECT t.topic, {{ascii(listed.subscriber)}} AS subscriber
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (subscriber VARCHAR(255) PATH '$')) AS listed, `outbox_topics` AS t
+    WHERE t.order_group = ?) AS q
+WHERE q.subscriber <> '' OR ? = '(unnamed)'
+    OR (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = q.topic AND s.subscriber = {{ascii(?)}});
+
+-- name: unmerged
+-- Binds a JSON array of `[topic, subscriber, lane]`, and a limit. Returns what `GroupRows::add_unmerged` reads, from the index alone. The
+-- index has the due time only of a pending row, so any other undelivered row counts as the earliest possible one.
+SELECT few.lane, MIN(few.due), COUNT(*) FROM (
+    SELECT o.lane, CASE WHEN o.phase = 'pending' THEN {{micros(o.phase_at)}}
+        WHEN o.phase IN ('leased', 'processing') OR o.phase = 'dead' AND o.blocked_key <> 0 THEN 0 END AS due
+    FROM {{listed_lanes}} AS asked
+    STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route) ON o.topic = asked.topic AND o.subscriber = asked.subscriber AND o.lane = asked.lane
+    LIMIT ?) AS few
+GROUP BY few.lane;
 
 -- name: due
 -- Returns the positions of a route's first due rows, and the number <<route>>. Takes no locks, so it does not wait for uncommitted rows.

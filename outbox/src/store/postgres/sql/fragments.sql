@@ -144,15 +144,15 @@ NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL, pg_snapsh
     CASE WHEN EXISTS (SELECT FROM recorded) THEN pg_current_xact_id()::text::bigint END, NULL, NULL;
 
 -- name: record_cells
--- Lists the rows <<1>> as in flight in their lanes. See `group_claim.sql` for the parameters. The subscriber is hidden in an aggregate.
+-- Lists the rows <<1>> as in flight in their lanes. See `group_claim.sql` for the parameters. Their subscriber <<2>> is hidden in an aggregate.
 -- With a constant, a plan from when the table was small would scan the whole index instead of looking up each lane.
 UPDATE "public"."outbox_lanes" AS l
 SET in_flight = claimed.ids || $10[($11::int[])[claimed.cell] + 1:$11[claimed.cell + 1]], leased_until = statement_timestamp() + $15
-FROM (SELECT n, lane, cell, min(''::text) AS subscriber, array_agg(id) AS ids FROM <<1>> GROUP BY n, lane, cell ORDER BY n, lane) AS claimed
+FROM (SELECT n, lane, cell, min(<<2>>) AS subscriber, array_agg(id) AS ids FROM <<1>> GROUP BY n, lane, cell ORDER BY n, lane) AS claimed
 WHERE l.topic = ANY(ARRAY[$2[claimed.n]]) AND (l.subscriber, l.lane) = (claimed.subscriber, claimed.lane)
     AND l.holder = $16 AND l.fencing_token = ($3::uuid[])[claimed.n] AND l.held_until > statement_timestamp()
     AND l.held_until = (SELECT before.held_until FROM "public"."outbox_lanes" AS before
-        WHERE (before.topic, before.subscriber, before.lane) = (l.topic, '', l.lane));
+        WHERE (before.topic, before.subscriber, before.lane) = (l.topic, l.subscriber, l.lane));
 
 -- name: last_failed_attempt
 -- The attempt of the last stored error, or 0 if there is none.

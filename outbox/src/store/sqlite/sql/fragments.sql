@@ -63,6 +63,10 @@ variant (parts) AS (
 (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
     = (r.topic, r.subscriber, r.lane, r.blocked_key, r.version, r.sealed, r.share);
 
+-- name: in_asked_lane
+-- The row is in the lane `asked`, an element `[topic, subscriber, lane]` of a JSON array.
+o.topic = asked.value->>0 AND o.subscriber = asked.value->>1 AND o.lane = asked.value->>2;
+
 -- name: is_cancellable
 -- The row is pending, and was not published since the time ?2. Unless ?3 is true, it must have been due by then, or have been
 -- attempted. `settled_at` is the sign of an attempt that was not counted.

@@ -125,30 +125,48 @@ SELECT lane FROM "main"."outbox_lanes"
 WHERE topic = ?1 AND subscriber = ?2 AND holder = ?3 AND held_until > {{now}};
 
 -- name: group
--- Binds an order group and the relay. Returns what `GroupClaim::cells` reads.
-SELECT t.topic,
-    {{is_paused(t.topic, '')}} OR {{has_subscribers(t.topic, '')}}
+-- Binds an order group, the relay, and the subscriber of the reader's copies. Returns what `GroupClaim::reads` expects.
+SELECT q.topic, q.subscriber,
+    {{is_paused(q.topic, q.subscriber)}} OR {{has_subscribers(q.topic, q.subscriber)}}
     OR EXISTS (SELECT 1 FROM "main"."outbox_outages" AS outage
-        WHERE outage.topic = t.topic AND outage.subscriber = '' AND outage.until > {{now}})
-    OR {{has_unsettled(t.topic, '', o.lane = 0)}},
+        WHERE outage.topic = q.topic AND outage.subscriber = replace(q.subscriber, '(unnamed)', '') AND outage.until > {{now}}),
     (SELECT sum(1 << (l.lane - 1)) FROM "main"."outbox_lanes" AS l
-        WHERE l.topic = t.topic AND l.subscriber = '' AND l.holder = ?2 AND l.held_until > {{now}}),
-    {{has_undelivered(t.topic, '')}}, {{has_undelivered(t.topic, '(unnamed)')}}
-FROM "main"."outbox_topics" AS t WHERE t.order_group = ?1;
+        WHERE l.topic = q.topic AND l.subscriber = q.subscriber AND l.holder = ?2 AND l.held_until > {{now}}),
+    {{has_unsettled(q.topic, q.subscriber, o.lane = 0)}},
+    {{has_undelivered(q.topic, q.subscriber)}}
+FROM (SELECT t.topic, listed.value AS subscriber FROM "main"."outbox_topics" AS t CROSS JOIN json_each(json_array('', ?3)) AS listed
+    WHERE t.order_group = ?1) AS q
+WHERE q.subscriber <> '' OR ?3 = '(unnamed)'
+    OR EXISTS (SELECT 1 FROM "main"."outbox_subscribers" AS s WHERE s.topic = q.topic AND s.subscriber = ?3);
+
+-- name: unmerged
+-- Binds `[[topic, subscriber, lane], ...]`, and a limit. Returns what `GroupRows::add_unmerged` reads.
+SELECT lane, min(due), count(*) FROM (
+    SELECT o.lane, o.available_at AS due FROM json_each(?1) AS asked CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_waiting"
+    WHERE {{in_asked_lane}} AND o.state = 'pending' AND o.unsettled = 0
+    UNION ALL
+    SELECT o.lane, o.available_at FROM json_each(?1) AS asked CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_leases"
+    WHERE {{in_asked_lane}} AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
+    UNION ALL
+    SELECT o.lane, iif(o.blocked_key <> 0, o.available_at, NULL)
+    FROM json_each(?1) AS asked CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+    WHERE {{in_asked_lane}} AND o.state = 'dead'
+    LIMIT ?2)
+GROUP BY lane;
 
 -- name: due
--- Binds lanes or keys' queues as `[[topic, lane, blocked_key], ...]`, and their subscriber. For each of their variants, returns the index in
--- that array, and the first due rows as one JSON text. A dead letter blocks a key's queue.
-WITH RECURSIVE versions (asked, of_topic, in_lane, of_key, number) AS (
-    SELECT p.key, p.value->>0, p.value->>1, p.value->>2, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (p.value->>0, ?2, p.value->>1, p.value->>2)
+-- Binds lanes or keys' queues as `[[topic, subscriber, lane, blocked_key], ...]`. For each of their variants, returns the index in that
+-- array, and the first due rows as one JSON text. A dead letter blocks a key's queue.
+WITH RECURSIVE versions (asked, of_topic, of_reader, in_lane, of_key, number) AS (
+    SELECT p.key, p.value->>0, p.value->>1, p.value->>2, p.value->>3, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (p.value->>0, p.value->>1, p.value->>2, p.value->>3)
             AND o.state = 'pending' AND o.unsettled = 0
         ORDER BY o.version LIMIT 1)
     FROM json_each(?1) AS p
     UNION ALL
-    SELECT asked, of_topic, in_lane, of_key, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (of_topic, ?2, in_lane, of_key) AND o.state = 'pending' AND o.unsettled = 0
-            AND o.version > number
+    SELECT asked, of_topic, of_reader, in_lane, of_key, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (of_topic, of_reader, in_lane, of_key)
+            AND o.state = 'pending' AND o.unsettled = 0 AND o.version > number
         ORDER BY o.version LIMIT 1)
     FROM versions WHERE number IS NOT NULL
 )
@@ -158,14 +176,14 @@ SELECT asked, (SELECT json_group_array(json_array(available_at, place, id, numbe
         SELECT o.available_at, ifnull(o.seq, o.rowid) AS place, o.id, o.retry_at, {{bytes}} AS bytes
         FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
-                = (of_topic, ?2, in_lane, of_key, number, seal, 0)
-            AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= min({{now}}, ifnull(?3, 253402300799999))
+                = (of_topic, of_reader, in_lane, of_key, number, seal, 0)
+            AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= min({{now}}, ifnull(?2, 253402300799999))
         ORDER BY 1, 2, 3
-        LIMIT ?4))
+        LIMIT ?3))
 FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
 WHERE number IS NOT NULL AND (of_key = 0 OR NOT EXISTS (
     SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
-    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (of_topic, ?2, in_lane, of_key) AND o.state = 'dead'));
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (of_topic, of_reader, in_lane, of_key) AND o.state = 'dead'));
 
 -- name: claim
 -- ?5 and ?6 are the rows' queue. They are NULL in a group's claim, which has already left out the topics with subscribers.
