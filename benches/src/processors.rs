@@ -1,64 +1,8 @@
-//! What the machine's processors do, and for whom.
+//! The CPU time of processes and threads, from Linux's `/proc`.
 
-use std::{error::Error, fs, ops::Range, time::Duration};
+use std::{fs, ops::Range, time::Duration};
 
 use sqlx::PgConnection;
-
-/// The time of all processors since the start of the system, in ticks.
-#[derive(Debug, Clone, Copy)]
-pub struct Processors {
-    count: f64,
-    all: f64,
-    /// What was done, and what waited for a processor that somebody else had.
-    busy: f64,
-    stolen: f64,
-}
-
-impl Processors {
-    /// Up to now.
-    ///
-    /// # Errors
-    ///
-    /// If the system does not tell.
-    pub fn now() -> Result<Self, Box<dyn Error>> {
-        let stat = fs::read_to_string("/proc/stat")?;
-        let mut lines = stat.lines();
-        let first = lines.next().unwrap_or_default();
-        // user, nice, system, idle, iowait, irq, softirq, steal; what follows is in them already.
-        let ticks = first.split_whitespace().skip(1).take(8).map(str::parse);
-        let ticks: Vec<f64> = ticks.collect::<Result<_, _>>()?;
-        let [.., idle, waiting, _, _, stolen] = ticks[..] else {
-            return Err(format!("/proc/stat begins with {first}").into());
-        };
-        let all = ticks.iter().sum();
-        Ok(Self {
-            count: lines
-                .take_while(|line| line.starts_with("cpu"))
-                .fold(0.0, |count, _| count + 1.0),
-            all,
-            busy: all - idle - waiting,
-            stolen,
-        })
-    }
-
-    /// Which part of the time since then others took from the processors, and by which part that made it longer.
-    /// Where one processor at a time has work, each stolen moment is lost; where all have, they share the loss.
-    #[must_use]
-    pub fn disturbance_since(self, before: Self) -> (f64, f64) {
-        let all = (self.all - before.all).max(1.0);
-        let stolen = self.stolen - before.stolen;
-        let busy = self.busy - before.busy;
-        (stolen / all, stolen / busy.max(all / self.count))
-    }
-
-    /// Which part of the time since then was spent on something else than what took this much of it.
-    #[must_use]
-    pub fn others_since(self, before: Self, ours: Duration) -> f64 {
-        // Ticks are hundredths of a second; see proc(5).
-        let ours = ours.as_secs_f64() * 100.0;
-        (self.busy - before.busy - ours) / (self.all - before.all).max(1.0)
-    }
-}
 
 /// How much time of a processor a process has used so far, the children that it has waited for included.
 /// `process` is a number, or `self`.
@@ -81,15 +25,8 @@ fn ticks(process: &str, range: Range<usize>) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// The same for the threads that this process has now, to the nanosecond: a short drain takes only a few ticks.
-#[must_use]
-pub fn own_cpu_time() -> Duration {
-    precise_cpu_time("self")
-}
-
 /// The time of the threads that a process has now, to the nanosecond.
-#[must_use]
-pub fn precise_cpu_time(process: &str) -> Duration {
+fn precise_cpu_time(process: &str) -> Duration {
     thread_times(process).map(|(_, time)| time).sum()
 }
 
@@ -133,7 +70,7 @@ fn children(process: &str) -> String {
 /// # Errors
 ///
 /// If the server runs on another machine, or as a user whose files are hidden from this one.
-pub async fn postmaster(session: &mut PgConnection) -> Result<String, Box<dyn Error>> {
+pub async fn postmaster(session: &mut PgConnection) -> Result<String, sqlx::Error> {
     let folder: String = sqlx::query_scalar("SHOW data_directory")
         .fetch_one(session)
         .await?;

@@ -15,27 +15,23 @@ impl Figures {
     /// How often each of the other's, in the rounds that have both: what slows down a whole round is not in it.
     #[must_use]
     pub fn over(&self, other: &Self) -> Self {
-        self.paired(other, |figure, other| figure / other)
-    }
-
-    /// The difference from the other's figure, in the rounds that have both.
-    #[must_use]
-    pub fn less(&self, other: &Self) -> Self {
-        self.paired(other, |figure, other| figure - other)
-    }
-
-    fn paired(&self, other: &Self, combine: fn(f64, f64) -> f64) -> Self {
-        let pairs = self.0.iter().filter_map(|(round, figure)| {
+        let ratios = self.0.iter().filter_map(|(round, figure)| {
             let other = other.0.get(round)?;
-            Some((*round, combine(*figure, *other)))
+            Some((*round, figure / other))
         });
-        Self(pairs.collect())
+        Self(ratios.collect())
     }
 
     fn sorted(&self) -> Vec<f64> {
         let mut figures: Vec<_> = self.0.values().copied().collect();
         figures.sort_by(f64::total_cmp);
         figures
+    }
+
+    /// The smallest figure.
+    #[must_use]
+    pub fn least(&self) -> f64 {
+        self.0.values().copied().fold(f64::NAN, f64::min)
     }
 
     /// The middle one; of an even number what is between the two.
@@ -48,15 +44,6 @@ impl Figures {
         }
     }
 
-    /// The least and the most.
-    #[must_use]
-    pub fn range(&self, decimals: usize) -> String {
-        let figures = self.sorted();
-        let [least, most] = [figures.first(), figures.last()]
-            .map(|figure| number(figure.copied().unwrap_or(f64::NAN), decimals));
-        format!("{least} to {most}")
-    }
-
     /// The median, and from where to where the middle half of them reaches: of up to three, all.
     #[must_use]
     pub fn spread(&self, decimals: usize) -> String {
@@ -66,9 +53,10 @@ impl Figures {
         let least = figure(figures.get(quarter));
         let most = figure(figures.iter().rev().nth(quarter));
         let median = number(self.median(), decimals);
-        match least == most {
-            true => median,
-            false => format!("{median} ({least} to {most})"),
+        if least == most {
+            median
+        } else {
+            format!("{median} ({least} to {most})")
         }
     }
 }

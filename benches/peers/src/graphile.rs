@@ -1,7 +1,7 @@
 //! graphile_worker: the Rust port of Graphile Worker.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use graphile_worker::{
@@ -9,13 +9,13 @@ use graphile_worker::{
     WorkerContext, WorkerOptions, WorkerUtils,
 };
 use serde::{Deserialize, Serialize};
-use sqlx::{Connection, PgConnection, PgPool};
+use sqlx::PgPool;
 use tokio::task::JoinHandle;
 
 use crate::database::v0_9 as database;
 use crate::handled;
-use crate::payload::{Payload, key};
-use crate::peer::{Aim, Commit, Peer, Producer, Worker};
+use crate::payload::Payload;
+use crate::peer::{Peer, Worker};
 
 const CONNECTIONS: u32 = 4;
 
@@ -32,15 +32,12 @@ impl TaskHandler for OrderPlaced {
     }
 }
 
-/// The messages of one of `KEYS` keys have a queue of their own, and so their order; none if there are none.
-pub struct Graphile<const KEYS: i64>;
+pub struct Graphile;
 
-impl<const KEYS: i64> Peer for Graphile<KEYS> {
+impl Peer for Graphile {
     type Worker = GraphileWorker;
-    type Producer = GraphileProducer;
 
     async fn setup(url: &str) -> Result<()> {
-        database::create_orders(&mut database::connect(url).await?).await?;
         utils(url)?.migrate().await?;
         Ok(())
     }
@@ -54,10 +51,7 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
                     Ok(RawJobSpec {
                         identifier: OrderPlaced::IDENTIFIER.into(),
                         payload: serde_json::to_value(payload)?,
-                        spec: JobSpec {
-                            queue_name: key(payload, KEYS),
-                            ..JobSpec::default()
-                        },
+                        spec: JobSpec::default(),
                     })
                 })
                 .collect::<Result<Vec<_>>>()?;
@@ -71,40 +65,20 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
         Ok(database::count(url, sql).await?)
     }
 
-    async fn worker(url: &str, aim: Aim) -> Result<GraphileWorker> {
+    async fn worker(url: &str) -> Result<GraphileWorker> {
         let options = WorkerOptions::default()
             .pg_pool(database::pool(url, CONNECTIONS).await?)
-            .define_job::<OrderPlaced>();
-        let options = match aim {
-            Aim::Throughput => options
-                .concurrency(64)
-                .local_queue(
-                    LocalQueueConfig::default()
-                        .with_size(1000)
-                        .with_queue_count(2),
-                )
-                .complete_job_batch_delay(Duration::from_millis(1)),
-            Aim::Latency => options.concurrency(1),
-            Aim::Steady => options
-                .concurrency(64)
-                // If a worker takes the last job before the local queue has noted its arrival, the queue stops until its TTL ends.
-                .local_queue(
-                    LocalQueueConfig::default()
-                        .with_size(1000)
-                        .with_ttl(Duration::from_millis(100)),
-                )
-                .complete_job_batch_delay(Duration::from_millis(50)),
-        };
+            .define_job::<OrderPlaced>()
+            .concurrency(64)
+            .local_queue(
+                LocalQueueConfig::default()
+                    .with_size(1000)
+                    .with_queue_count(2),
+            )
+            .complete_job_batch_delay(Duration::from_millis(1));
         Ok(GraphileWorker {
             worker: Arc::new(options.init().await?),
             running: None,
-        })
-    }
-
-    async fn producer(url: &str) -> Result<GraphileProducer> {
-        Ok(GraphileProducer {
-            connection: database::connect(url).await?,
-            utils: utils(url)?,
         })
     }
 }
@@ -131,26 +105,5 @@ impl Worker for GraphileWorker {
     async fn stop(self) -> Result<()> {
         self.worker.request_shutdown();
         self.running.context("not started")?.await?
-    }
-}
-
-pub struct GraphileProducer {
-    connection: PgConnection,
-    /// Only builds the statements; they run on the connection.
-    utils: WorkerUtils,
-}
-
-impl Producer for GraphileProducer {
-    async fn publish(&mut self, payload: &Payload) -> Result<Commit> {
-        let mut transaction = self.connection.begin().await?;
-        database::insert_order(&mut transaction, payload).await?;
-        self.utils
-            .clone()
-            .with_executor(&mut transaction)
-            .add_job(OrderPlaced(payload.clone()), JobSpec::default())
-            .await?;
-        let sent = Instant::now();
-        transaction.commit().await?;
-        Ok(Commit::answered(sent))
     }
 }

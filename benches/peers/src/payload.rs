@@ -20,9 +20,3 @@ impl Payload {
         }
     }
 }
-
-/// The key of a message, if it has one of so many.
-#[cfg(feature = "all")]
-pub fn key(payload: &Payload, keys: i64) -> Option<String> {
-    (keys > 0).then(|| (payload.order_id % keys).to_string())
-}

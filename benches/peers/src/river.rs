@@ -1,6 +1,6 @@
 //! riverqueue, River's client for Rust. Finished jobs stay in the table.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use riverqueue::{
@@ -8,13 +8,11 @@ use riverqueue::{
     migrate::PostgresMigrator,
 };
 use serde::{Deserialize, Serialize};
-use sqlx::{Connection, PgConnection};
-use tokio::sync::OnceCell;
 
 use crate::database::v0_9 as database;
 use crate::handled;
 use crate::payload::Payload;
-use crate::peer::{Aim, Commit, Peer, Producer, Worker};
+use crate::peer::{Peer, Worker};
 
 #[derive(Clone, Debug, Deserialize, JobArgs, Serialize)]
 #[river(kind = "order_placed")]
@@ -35,11 +33,8 @@ pub struct River;
 
 impl Peer for River {
     type Worker = RiverWorker;
-    type Producer = RiverProducer;
 
     async fn setup(url: &str) -> Result<()> {
-        let mut connection = database::connect(url).await?;
-        database::create_orders(&mut connection).await?;
         let pool = database::pool(url, 2).await?;
         PostgresMigrator::new(pool).migrate_up().await?;
         Ok(())
@@ -58,46 +53,17 @@ impl Peer for River {
         Ok(database::count(url, sql).await?)
     }
 
-    async fn worker(url: &str, aim: Aim) -> Result<RiverWorker> {
-        let workers = match aim {
-            Aim::Throughput | Aim::Steady => 2_000,
-            Aim::Latency => 1,
-        };
+    async fn worker(url: &str) -> Result<RiverWorker> {
         let mut handlers = Workers::new();
         handlers.add_fn(handle)?;
-        let mut client = Client::builder(database::pool(url, 4).await?);
-        if aim != Aim::Steady {
-            client = client.fetch_cooldown(COOLDOWN);
-        }
-        let client = client
+        let client = Client::builder(database::pool(url, 4).await?)
+            .fetch_cooldown(COOLDOWN)
             .workers(handlers)
-            .queue("default", QueueConfig::new(workers))
+            .queue("default", QueueConfig::new(2_000))
             .build()?;
         Ok(RiverWorker {
             client,
             running: None,
-        })
-    }
-
-    async fn producer(url: &str) -> Result<RiverProducer> {
-        Ok(RiverProducer {
-            connection: database::connect(url).await?,
-            // It tells workers of new jobs no more often than they may look.
-            client: Client::builder(database::pool(url, 1).await?)
-                .fetch_cooldown(COOLDOWN)
-                .build()?,
-        })
-    }
-
-    async fn steady_producer(url: &str) -> Result<RiverProducer> {
-        // The publishers of one service share a client, and with it the limit on notifications.
-        static CLIENT: OnceCell<Client> = OnceCell::const_new();
-        let client = CLIENT.get_or_try_init(async || {
-            anyhow::Ok(Client::builder(database::pool(url, 1).await?).build()?)
-        });
-        Ok(RiverProducer {
-            connection: database::connect(url).await?,
-            client: client.await?.clone(),
         })
     }
 }
@@ -117,25 +83,5 @@ impl Worker for RiverWorker {
         let mut running = self.running.context("not started")?;
         running.stop().await?;
         Ok(())
-    }
-}
-
-pub struct RiverProducer {
-    connection: PgConnection,
-    client: Client,
-}
-
-impl Producer for RiverProducer {
-    async fn publish(&mut self, payload: &Payload) -> Result<Commit> {
-        let mut transaction = self.connection.begin().await?;
-        database::insert_order(&mut transaction, payload).await?;
-        let payload = payload.clone();
-        self.client
-            .insert(OrderPlaced { payload })
-            .tx(&mut transaction)
-            .await?;
-        let sent = Instant::now();
-        transaction.commit().await?;
-        Ok(Commit::answered(sent))
     }
 }
