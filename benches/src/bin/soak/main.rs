@@ -6,6 +6,28 @@
 //! ```
 //!
 //! starts a Postgres for it and builds the relays' process, which must stand beside this program.
+//!
+//! The publishers commit about 300 messages a second, and roll back every eighth transaction. The relays reach the server through a
+//! proxy. These are the faults:
+//!
+//! * A relay is killed with SIGKILL and replaced.
+//! * A relay is suspended with SIGSTOP for up to 3 s longer than its lease.
+//! * The server terminates some of the relays' sessions.
+//! * All connections of the relays are cut.
+//! * The relays' connections stop passing data, without an error.
+//! * The relays' connections are cut, and new ones are refused for 1 to 3 s.
+//!
+//! At the end, the relays deliver the remaining messages without faults. The run fails if:
+//!
+//! * a committed message was not handled, or a rolled-back message was;
+//! * a message was dead-lettered;
+//! * a relay stopped by itself; or
+//! * a message was handled again without a fault that explains it. A duplicate is explained if the process that first handled the message
+//!   was killed or suspended, or if a connection fault began at least a quarter of a lease earlier.
+//!
+//! The program prints the recovery time for each kind of fault: the time from the start of the fault until the first message committed
+//! after it has been handled. It also prints the relays' memory use, which should be the same in the first and last quarter of the run.
+//! Every run makes the same random choices unless you set `OUTBOX_TEST_SEED` to another number. The seed is printed first.
 
 mod account;
 mod faults;

@@ -1,7 +1,8 @@
 //! Runs many jobs concurrently on a few tasks. Most jobs finish without waiting, so they don't need a task of their own.
 //!
 //! This protects the application. With a task for each job, a claim would fill the runtime's queues, and the application's tasks would
-//! wait behind all of its handlers. `benches/README.md` has the figures.
+//! wait behind all of its handlers. In a backlog whose handlers compute for 100 µs, a timer on the same runtime was 5 ms late at the 99th
+//! percentile, and 44 ms with a task for each job. The throughput was the same. (Measured shortly after release 0.1.4.)
 
 use std::{
     collections::VecDeque,
