@@ -48,9 +48,12 @@ pub(crate) fn fitted_table(header: &[&str], rows: impl IntoIterator<Item = Vec<S
 /// Escapes a sentence, and wraps it to fit [`WIDTH`]. A command in backticks stays on one line if it fits.
 pub(crate) fn wrapped(text: &str) -> String {
     const UNBREAKABLE: &str = "\u{e000}";
-    let unbreakable = |part: &str| match part.starts_with("outbox ") {
-        true => part.replace(' ', UNBREAKABLE),
-        false => part.to_owned(),
+    let unbreakable = |part: &str| {
+        if part.starts_with("outbox ") {
+            part.replace(' ', UNBREAKABLE)
+        } else {
+            part.to_owned()
+        }
     };
     let text = Vec::from_iter(safe(text).split('`').map(unbreakable)).join("`");
     let mut table = fitted(columns(&[&text], []));
@@ -138,9 +141,10 @@ pub(crate) fn safe_json(json: &str) -> String {
 pub(crate) fn safe_metrics(page: &str) -> String {
     let mut safe = String::with_capacity(page.len());
     for c in page.chars() {
-        match c != '\n' && needs_escape(c) {
-            true => safe += &format!("\\{}", c.escape_unicode()),
-            false => safe.push(c),
+        if c != '\n' && needs_escape(c) {
+            safe += &format!("\\{}", c.escape_unicode())
+        } else {
+            safe.push(c)
         }
     }
     safe
@@ -153,9 +157,10 @@ pub(crate) fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
 
 /// Quotes a word for the shell if needed. Valid topics never need it, but plain SQL can insert any topic.
 pub(crate) fn word(word: &str) -> String {
-    match cfg!(windows) {
-        true => windows_word(word),
-        false => unix_word(word),
+    if cfg!(windows) {
+        windows_word(word)
+    } else {
+        unix_word(word)
     }
 }
 

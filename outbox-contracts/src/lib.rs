@@ -22,7 +22,8 @@ pub use self::json::{MERGE_CONFLICT, merge_conflict, payload_text, pretty};
 /// The command that makes the schema tests write their files. Neither cmd.exe nor PowerShell can set a variable for one command, so on
 /// Windows, Cargo sets it.
 #[doc(hidden)]
-pub const ACCEPT_COMMAND: &str = match cfg!(windows) {
-    true => r#"cargo test --config "env.OUTBOX_SCHEMA='accept'""#,
-    false => "OUTBOX_SCHEMA=accept cargo test",
+pub const ACCEPT_COMMAND: &str = if cfg!(windows) {
+    r#"cargo test --config "env.OUTBOX_SCHEMA='accept'""#
+} else {
+    "OUTBOX_SCHEMA=accept cargo test"
 };

@@ -48,9 +48,10 @@ impl Pattern {
         let matcher = self.matcher.get_or_init(|| Matcher::new(&self.source));
         matcher.as_ref().is_some_and(|Matcher { regex, runs }| {
             let translated = |c| runs.range(..=c).next_back().map_or(c, |(_, other)| *other);
-            match text.is_ascii() {
-                true => regex.is_match(text),
-                false => regex.is_match(&String::from_iter(text.chars().map(translated))),
+            if text.is_ascii() {
+                regex.is_match(text)
+            } else {
+                regex.is_match(&String::from_iter(text.chars().map(translated)))
             }
         })
     }

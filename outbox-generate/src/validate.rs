@@ -47,12 +47,13 @@ enum Violation {
 type Verdict = Result<(), Violation>;
 
 fn require(holds: bool, reason: impl FnOnce() -> String) -> Verdict {
-    match holds {
-        true => Ok(()),
-        false => Err(Violation::Rule {
+    if holds {
+        Ok(())
+    } else {
+        Err(Violation::Rule {
             path: String::new(),
             reason: reason(),
-        }),
+        })
     }
 }
 

@@ -53,14 +53,15 @@ impl App {
         topic: &str,
     ) -> Result<Arc<Stats>, Error> {
         let all = self.stats(reader).await?;
-        match all.limit != Some(COUNTED)
+        if all.limit != Some(COUNTED)
             && all
                 .routes
                 .iter()
                 .any(|route| crate::topics::is_handler_of(topic, &route.topic))
         {
-            true => Ok(Arc::new(self.stats_query(reader).topic(topic).await?)),
-            false => Ok(all),
+            Ok(Arc::new(self.stats_query(reader).topic(topic).await?))
+        } else {
+            Ok(all)
         }
     }
 
@@ -76,18 +77,20 @@ impl App {
         topic: &str,
     ) -> Result<Reasons, Error> {
         let all = self.reasons(reader).await?;
-        match all.letters < COUNTED {
-            true => Ok(all.of_topic(topic)),
-            false => Reasons::of(self.dead_letters(&self.outbox, reader).topic(topic)).await,
+        if all.letters < COUNTED {
+            Ok(all.of_topic(topic))
+        } else {
+            Reasons::of(self.dead_letters(&self.outbox, reader).topic(topic)).await
         }
     }
 
     /// Dead letters to filter and to group. A filter that matched hidden details would reveal them, one guess at a time.
     pub(crate) fn dead_letters(&self, outbox: &Outbox, reader: &Operator) -> DeadLetters {
         let letters = self.tables.dead_letters(outbox);
-        match reader.rights().see_payloads {
-            true => letters,
-            false => letters.ignore_details(),
+        if reader.rights().see_payloads {
+            letters
+        } else {
+            letters.ignore_details()
         }
     }
 
@@ -107,16 +110,18 @@ impl App {
 
     fn stats_query(&self, reader: &Operator) -> StatsQuery {
         let query = self.tables.stats(&self.outbox);
-        match reader.rights().see_payloads {
-            true => query,
-            false => query.ignore_details(),
+        if reader.rights().see_payloads {
+            query
+        } else {
+            query.ignore_details()
         }
     }
 
     fn caches(&self, reader: &Operator) -> &Caches {
-        match reader.rights().see_payloads {
-            true => &self.with_details,
-            false => &self.without_details,
+        if reader.rights().see_payloads {
+            &self.with_details
+        } else {
+            &self.without_details
         }
     }
 }

@@ -63,20 +63,22 @@ impl Visit {
 
     /// Returns the operator if they have this permission, and a 403 failure otherwise.
     pub(crate) fn allowed(&self, right: fn(Rights) -> bool) -> Result<&Operator, Failure> {
-        match right(self.rights()) {
-            true => Ok(self.operator()),
-            false => Err(Failure::forbidden(format!(
+        if right(self.rights()) {
+            Ok(self.operator())
+        } else {
+            Err(Failure::forbidden(format!(
                 "{} does not have permission to do this. Permissions are granted by the application that serves this page.",
                 self.operator().name()
-            ))),
+            )))
         }
     }
 
     /// A failed attempt as the operator may see it. An error's detail can quote the payload.
     pub(crate) fn visible(&self, attempt: &Attempt) -> Attempt {
-        match self.rights().see_payloads {
-            true => attempt.clone(),
-            false => attempt.without_detail(),
+        if self.rights().see_payloads {
+            attempt.clone()
+        } else {
+            attempt.without_detail()
         }
     }
 }

@@ -26,10 +26,7 @@ use crate::{Operator, app::App, routes, tables::Tables};
 ///     let page = outbox_web::router(pool, |request| {
 ///         let login = request.extensions.get::<Login>()?;
 ///         let person = Operator::new(&login.name);
-///         Some(match login.is_on_call {
-///             true => person.may_redrive().may_pause(),
-///             false => person,
-///         })
+///         Some(if login.is_on_call { person.may_redrive().may_pause() } else { person })
 ///     });
 ///     axum::Router::new().nest_service("/outbox", page)
 /// }

@@ -171,10 +171,11 @@ fn is_json(text: &str) -> bool {
 fn with_escapes(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for (c, in_string) in characters(json) {
-        match in_string && is_escaped(c) {
+        if in_string && is_escaped(c) {
             // Every such character fits in four hex digits.
-            true => text.push_str(&format!("\\u{:04x}", u32::from(c))),
-            false => text.push(c),
+            text.push_str(&format!("\\u{:04x}", u32::from(c)))
+        } else {
+            text.push(c)
         }
     }
     text

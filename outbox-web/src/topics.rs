@@ -13,12 +13,13 @@ pub(crate) fn split(name: &str) -> (&str, Option<&str>) {
 
 /// Formats one of a topic's counts, with a `+` if there may be more.
 pub(crate) fn topic_count(topic: &TopicStatus<'_>, rows: u64) -> Markup {
-    match topic
+    if topic
         .limit
         .is_some_and(|limit| (limit..COUNTED).contains(&rows))
     {
-        true => html! { (count(rows)) "+" },
-        false => number(rows),
+        html! { (count(rows)) "+" }
+    } else {
+        number(rows)
     }
 }
 

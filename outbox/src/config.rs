@@ -340,10 +340,11 @@ impl OutboxBuilder {
 
 /// Checks that `name` is a valid environment name.
 pub(crate) fn check_environment(name: &str) -> Result<(), Error> {
-    match name.trim().is_empty() || name.contains(char::is_control) {
-        true => Err(Error::config(format!(
+    if name.trim().is_empty() || name.contains(char::is_control) {
+        Err(Error::config(format!(
             "{name:?} is not a valid environment name; use a word such as `prod`"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }

@@ -59,12 +59,13 @@ pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undec
         M::from_earlier(version, payload)?
     };
     M::validate(&message).map_err(|invalid| {
-        let text = match version == M::VERSION {
-            true => "payload is invalid".to_owned(),
-            false => format!(
+        let text = if version == M::VERSION {
+            "payload is invalid".to_owned()
+        } else {
+            format!(
                 "payload of version {version} is invalid as version {}",
                 M::VERSION
-            ),
+            )
         };
         Undecodable::with_detail(&text, invalid)
     })?;
@@ -166,9 +167,10 @@ pub(crate) fn as_name(key: &str) -> &str {
 pub(crate) fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     if error.classify() != Category::Data {
-        return match text.starts_with("recursion limit") {
-            true => format!("nested more than {DEEPEST} levels deep"),
-            false => "not valid JSON".to_owned(),
+        return if text.starts_with("recursion limit") {
+            format!("nested more than {DEEPEST} levels deep")
+        } else {
+            "not valid JSON".to_owned()
         };
     }
     let text = text

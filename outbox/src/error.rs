@@ -137,21 +137,23 @@ impl Error {
 
     /// Checks that `text` names a topic or a subscriber of a topic.
     pub(crate) fn check_topic_or_subscriber(text: &str) -> Result<(), Self> {
-        match text.contains('@') {
-            true => Self::check_subscriber(text),
-            false => Self::check_topic(text),
+        if text.contains('@') {
+            Self::check_subscriber(text)
+        } else {
+            Self::check_topic(text)
         }
     }
 
     /// Checks that `text` names a subscriber of a topic.
     pub(crate) fn check_subscriber(text: &str) -> Result<(), Self> {
         let queue = Queue::parse(text);
-        match queue.is_valid() && !queue.is_published() {
-            true => Ok(()),
-            false => Err(Self::config(format!(
+        if queue.is_valid() && !queue.is_published() {
+            Ok(())
+        } else {
+            Err(Self::config(format!(
                 "{text:?} is not a subscriber: write the topic and the name, as in `orders.placed@mailer`, or \
                  `orders.placed@` for the unnamed handler"
-            ))),
+            )))
         }
     }
 

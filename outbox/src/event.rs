@@ -279,9 +279,10 @@ impl MessageType {
             reads: Some(|version, payload| decode::<M>(version, payload).map(drop)),
             key_and_tenant: Some(|version, payload| {
                 // A message that breaks a rule still has a key, which its dead letter must block.
-                let message: M = match version == M::VERSION {
-                    true => serde_json::from_str(payload).ok()?,
-                    false => M::from_earlier(version, payload).ok()?,
+                let message: M = if version == M::VERSION {
+                    serde_json::from_str(payload).ok()?
+                } else {
+                    M::from_earlier(version, payload).ok()?
                 };
                 Some((
                     M::key(&message).map(Into::into),

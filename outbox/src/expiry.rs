@@ -51,9 +51,10 @@ impl Expires {
     }
 
     pub(crate) fn then(self) -> OnExpiry {
-        match self.deletes {
-            true => OnExpiry::Delete,
-            false => OnExpiry::Dead,
+        if self.deletes {
+            OnExpiry::Delete
+        } else {
+            OnExpiry::Dead
         }
     }
 }

@@ -87,9 +87,10 @@ pub(crate) enum Reclaim {
 impl Retry {
     /// The number of consecutive claims that may end without a settle before the message gets an isolated run.
     fn suspicion(&self) -> u32 {
-        match self.is_ordered {
-            true => CRASHES_IN_ORDER - 1,
-            false => self.max_attempts.saturating_sub(1).clamp(1, 2),
+        if self.is_ordered {
+            CRASHES_IN_ORDER - 1
+        } else {
+            self.max_attempts.saturating_sub(1).clamp(1, 2)
         }
     }
 

@@ -268,9 +268,10 @@ pub(crate) fn describe() {
         );
         describe_gauge!("outbox_in_flight", "handlers currently running");
         for gauge in GAUGES {
-            match gauge.name.ends_with("_seconds") {
-                true => describe_gauge!(gauge.name, Unit::Seconds, gauge.help),
-                false => describe_gauge!(gauge.name, gauge.help),
+            if gauge.name.ends_with("_seconds") {
+                describe_gauge!(gauge.name, Unit::Seconds, gauge.help)
+            } else {
+                describe_gauge!(gauge.name, gauge.help)
             }
         }
         let handling = "how long handlers ran";

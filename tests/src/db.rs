@@ -54,9 +54,10 @@ impl Db {
     /// A fresh database on a server of the test's own.
     pub async fn on(server: &Server) -> Self {
         let url = server.url();
-        let db = match url.starts_with("mysql:") {
-            true => Self::Mysql(MysqlDb::create_on(url).await),
-            false => Self::Postgres(PostgresDb::create_on(url, None).await),
+        let db = if url.starts_with("mysql:") {
+            Self::Mysql(MysqlDb::create_on(url).await)
+        } else {
+            Self::Postgres(PostgresDb::create_on(url, None).await)
         };
         each!(db, pool => outbox::migrate(pool).await).expect("the database is migrated");
         db

@@ -110,9 +110,10 @@ impl Connection {
         let status = self.amqp.status();
         let has_heartbeats = self.amqp.configuration().heartbeat() > 0;
         status.connected()
-            && match status.blocked() {
-                true => has_heartbeats || self.opened_at.elapsed() < LONGEST_UNCHECKED,
-                false => !self.is_spent.load(Relaxed),
+            && if status.blocked() {
+                has_heartbeats || self.opened_at.elapsed() < LONGEST_UNCHECKED
+            } else {
+                !self.is_spent.load(Relaxed)
             }
     }
 
@@ -146,12 +147,13 @@ impl Connection {
     }
 
     fn silence(&self) -> String {
-        match self.amqp.status().blocked() {
-            true => ALARM.to_owned(),
-            false => format!(
+        if self.amqp.status().blocked() {
+            ALARM.to_owned()
+        } else {
+            format!(
                 "RabbitMQ did not confirm the message within {TO_CONFIRM:?}; usually a quorum queue has lost its majority, or the \
                  server or the network is frozen"
-            ),
+            )
         }
     }
 }

@@ -67,11 +67,12 @@ macro_rules! sdk_entries {
             let mut built = <$Entry>::builder().id(n.to_string()).$body(entry.body());
             for (name, value) in &entry.attributes {
                 let attribute = <$Attribute>::builder();
-                let attribute = match value.is_binary {
-                    true => attribute
+                let attribute = if value.is_binary {
+                    attribute
                         .data_type("Binary")
-                        .binary_value(value.text.as_bytes().into()),
-                    false => attribute.data_type("String").string_value(&value.text),
+                        .binary_value(value.text.as_bytes().into())
+                } else {
+                    attribute.data_type("String").string_value(&value.text)
                 };
                 built = built.message_attributes(name, attribute.build()?);
             }

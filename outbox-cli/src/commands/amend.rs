@@ -74,9 +74,10 @@ async fn cancel_all(database: &Database, topic: &str, args: &Cancel) -> Result<(
     };
     let cancel = || {
         let messages = database.outbox.messages(&database.handle);
-        match args.include_delayed {
-            true => messages.cancel_all_including_delayed(topic),
-            false => messages.cancel_all(topic),
+        if args.include_delayed {
+            messages.cancel_all_including_delayed(topic)
+        } else {
+            messages.cancel_all(topic)
         }
     };
     match bulk::run(&verb, &args.how, cancel).await {

@@ -62,9 +62,10 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
     };
     let mut report = check::check_builds(&new, &deployed, live.as_ref(), &options);
     empty.iter().for_each(|place| report.lacks_files(place));
-    let printed = match args.json {
-        true => print_json(&serde_json::json!(report)),
-        false => print(&Vec::from_iter(report.lines().iter().map(|line| safe(line))).join("\n")),
+    let printed = if args.json {
+        print_json(&serde_json::json!(report))
+    } else {
+        print(&Vec::from_iter(report.lines().iter().map(|line| safe(line))).join("\n"))
     };
     // A closed pipe must not turn a bad verdict into a success.
     match report.verdict {

@@ -155,9 +155,10 @@ async fn none(database: &Database, filter: &Filter, json: bool) -> Result<(), Fa
     if !filter.is_empty() {
         return Err(unmatched(database, filter, "no dead letter matches".to_owned()).await?);
     }
-    match json {
-        true => Ok(()),
-        false => print("there are no dead letters"),
+    if json {
+        Ok(())
+    } else {
+        print("there are no dead letters")
     }
 }
 

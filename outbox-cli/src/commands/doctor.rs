@@ -28,16 +28,15 @@ pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Fai
     }
     let is_ok = !findings.iter().any(|it| it.is_error || args.strict);
     let note = matches!(database.pool, Pool::Sqlite(_)).then_some(SQLITE_RULE);
-    let printed = match args.json {
-        true => print_json(&json!({
+    let printed = if args.json {
+        print_json(&json!({
             "ok": is_ok,
             "findings": Vec::from_iter(findings.iter().map(as_json)),
             "notes": note.as_slice(),
-        })),
-        false => {
-            let note = note.map(|note| wrapped(&format!("note: {note}")) + "\n");
-            print(&(note.unwrap_or_default() + &report(&findings)))
-        }
+        }))
+    } else {
+        let note = note.map(|note| wrapped(&format!("note: {note}")) + "\n");
+        print(&(note.unwrap_or_default() + &report(&findings)))
     };
     match printed {
         // A reader such as `head` must not turn the verdict into a success.

@@ -84,12 +84,13 @@ fn check_complete(erased: &Erased, erases_waiting: bool) -> Result<(), Failure> 
     unsettled.retain(|id| !erased.unrouted.contains(id));
     let mut problems = Vec::new();
     if !unsettled.is_empty() {
-        let (state, other_way) = match erases_waiting {
-            true => ("in flight", ""),
-            false => (
+        let (state, other_way) = if erases_waiting {
+            ("in flight", "")
+        } else {
+            (
                 "pending or in flight",
                 ", or add --waiting to discard pending messages",
-            ),
+            )
         };
         problems.push(format!(
             "{} with this key ({state}): {}; run this command again once they are settled{other_way}",
@@ -105,12 +106,13 @@ fn check_complete(erased: &Erased, erases_waiting: bool) -> Result<(), Failure> 
             listed(&erased.unrouted)
         ));
     }
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Incomplete(format!(
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Incomplete(format!(
             "not erasing {}",
             problems.join("; also not erasing ")
-        ))),
+        )))
     }
 }
 

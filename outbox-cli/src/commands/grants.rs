@@ -14,8 +14,9 @@ pub(super) fn grants(database: &Database, args: &Grants) -> Result<(), Failure> 
     }
     let outbox = &database.outbox;
     let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
-    print(&match args.inbox {
-        true => outbox.grant_script_with_inbox(&database.handle, &roles, &args.to)?,
-        false => outbox.grant_script(&database.handle, &roles, &args.to)?,
+    print(&if args.inbox {
+        outbox.grant_script_with_inbox(&database.handle, &roles, &args.to)?
+    } else {
+        outbox.grant_script(&database.handle, &roles, &args.to)?
     })
 }

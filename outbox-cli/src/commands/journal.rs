@@ -21,9 +21,10 @@ const CHUNK: u32 = 10;
 const OF_MESSAGE: usize = 10;
 
 pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result<(), Failure> {
-    let last = match args.json {
-        true => export(database, args).await?,
-        false => list(database, args).await?,
+    let last = if args.json {
+        export(database, args).await?
+    } else {
+        list(database, args).await?
     };
     let mut next = None;
     if let Some(last) = last {
@@ -45,9 +46,10 @@ pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result
 async fn list(database: &Database, args: &args::Journal) -> Result<Option<Uuid>, Failure> {
     let journal = selected(database, args).without_payloads();
     let entries = journal.limit(args.limit).list().await?;
-    match entries.is_empty() {
-        true => print("no journal entries were found")?,
-        false => print(&listed(&entries))?,
+    if entries.is_empty() {
+        print("no journal entries were found")?
+    } else {
+        print(&listed(&entries))?
     }
     Ok(entries.last().map(|entry| entry.id))
 }

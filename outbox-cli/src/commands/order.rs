@@ -133,13 +133,14 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
         .await?;
     let topic = word(topic);
     let key = word(key);
-    match passed {
-        true => print(&format!(
+    if passed {
+        print(&format!(
             "key {key} of {topic} is unblocked; the skipped message remains a dead letter"
-        )),
-        false => Err(Failure::Nothing(format!(
+        ))
+    } else {
+        Err(Failure::Nothing(format!(
             "key {key} of {topic} is not blocked by a dead letter; `{OUTBOX} keys {topic}` lists the blocked keys"
-        ))),
+        )))
     }
 }
 
@@ -156,12 +157,13 @@ pub(crate) async fn unorder(database: &Database, args: &Unorder) -> Result<(), F
 
 pub(crate) async fn ungroup(database: &Database, args: &Ungroup) -> Result<(), Failure> {
     let topic = word(&args.topic);
-    match database
+    if database
         .outbox
         .ungroup(&database.handle, &args.topic)
         .await?
     {
-        true => print(&format!("{topic} has left its order group")),
-        false => print(&format!("{topic} is in no order group")),
+        print(&format!("{topic} has left its order group"))
+    } else {
+        print(&format!("{topic} is in no order group"))
     }
 }

@@ -13,13 +13,14 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
     let reason = args.reason.as_deref();
     let Some(topic) = &args.what.topic else {
         let paused = database.outbox.pause_all(&database.handle, reason).await;
-        return match paused? {
-            true => print(&format!(
+        return if paused? {
+            print(&format!(
                 "all topics are paused; run `{OUTBOX} resume --all` to resume them"
-            )),
-            false => Err(Failure::Nothing(format!(
+            ))
+        } else {
+            Err(Failure::Nothing(format!(
                 "all topics are already paused; `{OUTBOX} stats` shows since when and why"
-            ))),
+            )))
         };
     };
     let paused = database.outbox.pause(&database.handle, topic, reason).await;

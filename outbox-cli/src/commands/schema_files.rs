@@ -95,9 +95,10 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
             let text = format!(
                 "{name} is not a message, and no message refers to it; set `x-outbox-topic`, `x-outbox-version` and `x-outbox-contract` to use it"
             );
-            match messages.is_empty() {
-                true => errors.push(text),
-                false => tell(&format!("warning: {text}")),
+            if messages.is_empty() {
+                errors.push(text)
+            } else {
+                tell(&format!("warning: {text}"))
             }
         }
     }
@@ -107,9 +108,10 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
                 .to_owned(),
         );
     }
-    match errors.is_empty() {
-        true => Ok(messages.into_values().map(|(_, message)| message).collect()),
-        false => Err(failure(errors)),
+    if errors.is_empty() {
+        Ok(messages.into_values().map(|(_, message)| message).collect())
+    } else {
+        Err(failure(errors))
     }
 }
 

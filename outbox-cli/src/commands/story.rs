@@ -26,9 +26,10 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
     let Some(story) = of(database, id).await? else {
         return Err(unknown(id));
     };
-    let contents = match args.payload {
-        true => database.outbox.contents(&database.handle, story.id).await?,
-        false => None,
+    let contents = if args.payload {
+        database.outbox.contents(&database.handle, story.id).await?
+    } else {
+        None
     };
     if args.json {
         let mut json = as_json(&story);
@@ -92,12 +93,13 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
             word(topic)
         )));
     }
-    let looked = match complete {
-        true => format!("all {} of the topic", counted(looked_at, "message")),
-        false => format!(
+    let looked = if complete {
+        format!("all {} of the topic", counted(looked_at, "message"))
+    } else {
+        format!(
             "{} of the topic (the newest in each state); older ones were not searched",
             counted(looked_at, "message")
-        ),
+        )
     };
     if messages.is_empty() {
         return Err(Failure::Nothing(format!(
@@ -271,15 +273,16 @@ async fn next(database: &Database, story: &Story) -> Vec<String> {
             format!("to make it due now: {OUTBOX} reschedule {id} --now"),
         ),
         // `outbox cancel` deletes the copies of all subscribers, and fails once one of them was handled.
-        match story.topic.contains('@') {
-            true => (
+        if story.topic.contains('@') {
+            (
                 MessageAction::DeadLetter,
                 format!("to give up on this copy: {OUTBOX} dead add {id} --reason TEXT"),
-            ),
-            false => (
+            )
+        } else {
+            (
                 MessageAction::Cancel,
                 format!("to delete it: {OUTBOX} cancel {id}"),
-            ),
+            )
         },
         (
             MessageAction::Redrive,

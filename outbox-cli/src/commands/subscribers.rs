@@ -54,9 +54,10 @@ pub(crate) async fn subscribers(database: &Database, args: &Subscribers) -> Resu
         vec![
             subscriber.place.clone(),
             waiting(&stats, &subscriber.place).to_string(),
-            match is_served(&stats, &subscriber.place) {
-                true => "yes",
-                false => "no",
+            if is_served(&stats, &subscriber.place) {
+                "yes"
+            } else {
+                "no"
             }
             .to_owned(),
         ]
@@ -77,9 +78,10 @@ fn names(wanted: &str, queue: &str) -> bool {
 /// Whether a subscriber that is not listed still has messages or a service. That is so for an unnamed handler that is alone on its topic,
 /// and after an interrupted unsubscribe.
 async fn has_left(database: &Database, args: &Unsubscribe) -> Result<bool, Failure> {
-    let place = match args.all {
-        true => format!("{}@", args.subscriber),
-        false => args.subscriber.clone(),
+    let place = if args.all {
+        format!("{}@", args.subscriber)
+    } else {
+        args.subscriber.clone()
     };
     let services = database.outbox.services(&database.handle).await?;
     let mut entries = services
@@ -95,9 +97,12 @@ async fn has_left(database: &Database, args: &Unsubscribe) -> Result<bool, Failu
 
 pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Result<(), Failure> {
     let subscribers = listed(database).await?;
-    let of_topic = |subscriber: &&Subscriber| match args.all {
-        true => subscriber.topic == args.subscriber,
-        false => names(&args.subscriber, &subscriber.place),
+    let of_topic = |subscriber: &&Subscriber| {
+        if args.all {
+            subscriber.topic == args.subscriber
+        } else {
+            names(&args.subscriber, &subscriber.place)
+        }
     };
     let subscriber = word(&args.subscriber);
     if !subscribers.iter().any(|listed| of_topic(&listed)) && !has_left(database, args).await? {

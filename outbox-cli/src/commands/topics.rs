@@ -76,8 +76,9 @@ pub(super) fn paused(stats: &Stats) -> String {
 /// `a, b`, or `none`.
 fn listed<'t>(topics: impl IntoIterator<Item = &'t str>) -> String {
     let topics: Vec<_> = topics.into_iter().map(word).collect();
-    match topics.is_empty() {
-        true => "none".to_owned(),
-        false => topics.join(", "),
+    if topics.is_empty() {
+        "none".to_owned()
+    } else {
+        topics.join(", ")
     }
 }

@@ -52,9 +52,10 @@ pub(crate) async fn relay(database: Database, args: &Relay) -> Result<(), Failur
     }
     let secrets = Arc::new(secrets);
     schemas::apply(&args.schemas, &mut config)?;
-    let served = match args.dry_run {
-        true => dry_run::run(database, &config, &secrets).await,
-        false => serve(database, &config, Arc::clone(&secrets), args).await,
+    let served = if args.dry_run {
+        dry_run::run(database, &config, &secrets).await
+    } else {
+        serve(database, &config, Arc::clone(&secrets), args).await
     };
     served.map_err(|failure| failure.worded(|text| secrets.hidden_in(text)))
 }
@@ -65,12 +66,13 @@ fn refuse_unprotected(config: &Config) -> Result<(), Wrong> {
     if let Some(page) = &config.page {
         page.require_proxy()?;
     }
-    match config.ignored_tls.is_empty() {
-        true => Ok(()),
-        false => Err(Wrong {
+    if config.ignored_tls.is_empty() {
+        Ok(())
+    } else {
+        Err(Wrong {
             at: None,
             what: config.ignored_tls.join("; "),
-        }),
+        })
     }
 }
 

@@ -90,11 +90,12 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
             "at least {due} due messages remain; `{OUTBOX} stats` shows why"
         ));
     }
-    match is_strict && due + postponed > 0 {
-        true => Err(Failure::Failed(
+    if is_strict && due + postponed > 0 {
+        Err(Failure::Failed(
             "not all messages were delivered; the next run tries again".to_owned(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -19,9 +19,10 @@ async fn stuck_messages_are_found_explained_and_redriven(db: Db) {
         move |_: Call| {
             let broken = broken.load(std::sync::atomic::Ordering::Relaxed);
             async move {
-                match broken {
-                    true => Err(HandlerError::dead_letter("no such account: 7")),
-                    false => Ok(()),
+                if broken {
+                    Err(HandlerError::dead_letter("no such account: 7"))
+                } else {
+                    Ok(())
                 }
             }
         }

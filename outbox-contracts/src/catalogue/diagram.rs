@@ -74,9 +74,10 @@ pub(super) fn diagram(topics: &[(&str, &Topic<'_>)]) -> String {
 fn node(column: usize, y: usize, kind: &str, name: &str, is_loose: bool) -> String {
     let (left, width) = COLUMNS[column];
     let room = width / CHARACTER - 2;
-    let shown = match name.chars().count() > room {
-        true => String::from_iter(name.chars().take(room - 1)) + "…",
-        false => name.to_owned(),
+    let shown = if name.chars().count() > room {
+        String::from_iter(name.chars().take(room - 1)) + "…"
+    } else {
+        name.to_owned()
     };
     let id = identifier(name);
     let name = escape(name);

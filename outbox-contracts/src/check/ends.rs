@@ -25,9 +25,10 @@ impl<'s> Topic<'s> {
     /// `starts_unread` is whether the checked build has such a topic. A topic that it stops may then only have been renamed.
     pub(super) fn loose_ends(&self, starts_unread: bool) -> Vec<Finding> {
         let publishers = remaining(&self.writers, |_| true);
-        match publishers.is_empty() {
-            true => self.unpublished(starts_unread),
-            false => [self.unforwarded(&publishers), self.unread(&publishers)].concat(),
+        if publishers.is_empty() {
+            self.unpublished(starts_unread)
+        } else {
+            [self.unforwarded(&publishers), self.unread(&publishers)].concat()
         }
     }
 
@@ -56,18 +57,19 @@ impl<'s> Topic<'s> {
             }
             let is_unknown =
                 is_ours && (self.changes_readers() || receivers.contains(service) && !is_external);
-            let (what, advice) = match is_external {
-                true => (
+            let (what, advice) = if is_external {
+                (
                     "reads it from an external publisher, whose payloads are not checked",
                     "Test the change with real payloads.".to_owned(),
-                ),
-                false => (
+                )
+            } else {
+                (
                     "reads it, but no service publishes it",
                     format!(
                         "Deploy its publisher first, and pass that file to --against. {}",
                         self.how_to_declare("publishes")
                     ),
-                ),
+                )
             };
             let finding = self.loose_end(
                 Kind::Unpublished,
@@ -157,9 +159,10 @@ impl<'s> Topic<'s> {
                     into a new version with a reversible step, and pin the forward with `sends`.";
             }
             let finding = self.loose_end(Kind::Unread, service, what, is_unknown.then_some(advice));
-            match is_new_topic && !is_unknown {
-                true => finding.advise("The topic is new. Deploy the readers that share its table first, and those behind a broker next. A broker may not keep messages until then."),
-                false => finding,
+            if is_new_topic && !is_unknown {
+                finding.advise("The topic is new. Deploy the readers that share its table first, and those behind a broker next. A broker may not keep messages until then.")
+            } else {
+                finding
             }
         };
         services.into_iter().map(finding).collect()

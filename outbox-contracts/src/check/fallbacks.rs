@@ -12,21 +12,21 @@ impl Pair<'_, '_> {
         if to.runtime != Runtime::Library || self.is_converted() {
             return Vec::new();
         }
-        let writers = match from.is_new {
-            true => self
-                .deployed_writers()
+        let writers = if from.is_new {
+            self.deployed_writers()
                 .into_iter()
                 .map(|(before, _)| before)
-                .collect(),
-            false => vec![self.written],
+                .collect()
+        } else {
+            vec![self.written]
         };
-        let readers = match to.is_new {
-            true => self
-                .deployed_readers(read)
+        let readers = if to.is_new {
+            self.deployed_readers(read)
                 .into_iter()
                 .map(|(before, _)| before)
-                .collect(),
-            false => vec![read],
+                .collect()
+        } else {
+            vec![read]
         };
         let before = readers
             .iter()

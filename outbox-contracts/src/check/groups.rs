@@ -67,17 +67,18 @@ fn unprepared_readers(topic: &Topic<'_>, group: &str, topics: &Topics<'_>) -> Ve
         let what = format!(
             "{party} reads the order group `{group}` without this new topic, so later messages of a key would overtake it"
         );
-        match known.iter().all(|other| reads(party, other)) {
-            true => topic
+        if known.iter().all(|other| reads(party, other)) {
+            topic
                 .finding(Verdict::Breaks, Kind::Delivery, what)
                 .affects(party.name)
                 .after(
                     party.name,
                     &format!("reads it, unless {} does not need it", party.name),
-                ),
-            false => topic
+                )
+        } else {
+            topic
                 .finding(Verdict::Safe, Kind::Delivery, what)
-                .affects(party.name),
+                .affects(party.name)
         }
     };
     BTreeMap::from_iter(parties.map(|party| ((party.name, party.origin), party)))

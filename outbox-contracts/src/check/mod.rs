@@ -108,9 +108,10 @@ pub fn check_builds(
                 .filter(|_| has_several),
             is_new: at == builds.len(),
             is_ours: build.name == new.name,
-            runtime: match routing.direct {
-                true => Runtime::Direct,
-                false => Runtime::Library,
+            runtime: if routing.direct {
+                Runtime::Direct
+            } else {
+                Runtime::Library
             },
         };
         for schema in &build.publishes {

@@ -22,15 +22,18 @@ pub(super) fn advise(findings: &mut [Finding], topics: &Topics<'_>) {
         .filter(|finding| finding.deploy_first.is_some());
     let blocked = BTreeSet::from_iter(waiting.filter_map(|finding| finding.topic.clone()));
     // The parts of the build that can go first, and that another service may need.
-    let first_step = |topic: &Topic<'_>| match blocked.contains(topic.name) {
-        true if has_other_writer(topic) && reads_more(topic) => Some(format!(
-            "reads both the old and the new messages of {}, and publishes as before",
-            topic.name
-        )),
-        false if !blocked.is_empty() && changes_contract(topic) => {
+    let first_step = |topic: &Topic<'_>| {
+        let is_blocked = blocked.contains(topic.name);
+        if is_blocked && has_other_writer(topic) && reads_more(topic) {
+            Some(format!(
+                "reads both the old and the new messages of {}, and publishes as before",
+                topic.name
+            ))
+        } else if !is_blocked && !blocked.is_empty() && changes_contract(topic) {
             Some(format!("changes only {}", topic.name))
+        } else {
+            None
         }
-        _ => None,
     };
     let steps = Vec::from_iter(
         topics

@@ -167,20 +167,20 @@ impl Pair<'_, '_> {
                     "this build no longer writes the field; {to} reads it, and would get no value"
                 );
                 // A service that shares one type between its publisher and its handler can only drop a field from both at once.
-                findings.push(match to.is_replaced() {
-                    true => self
-                        .finding(
-                            Verdict::Safe,
-                            Kind::LostField,
-                            what + " until it is replaced",
-                        )
-                        .at(&field),
-                    false => self.in_order(
+                findings.push(if to.is_replaced() {
+                    self.finding(
+                        Verdict::Safe,
+                        Kind::LostField,
+                        what + " until it is replaced",
+                    )
+                    .at(&field)
+                } else {
+                    self.in_order(
                         self.finding(Verdict::Breaks, Kind::LostField, what)
                             .at(&field),
                         "does not read the field",
                         "",
-                    ),
+                    )
                 });
             }
         }

@@ -113,9 +113,10 @@ impl<'s> Topic<'s> {
     /// Adds one of the topics in the table of a build's ready-made relay.
     pub(super) fn add_relay(&mut self, party: Party<'s>, reader: &'s Reader) {
         let runtime = Runtime::ReadyMadeRelay;
-        match reader.forwards.is_empty() {
-            true => self.is_left_by_new_relay |= party.is_new,
-            false => self.readers.push((Party { runtime, ..party }, reader)),
+        if reader.forwards.is_empty() {
+            self.is_left_by_new_relay |= party.is_new
+        } else {
+            self.readers.push((Party { runtime, ..party }, reader))
         }
     }
 

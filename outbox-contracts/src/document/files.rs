@@ -76,10 +76,14 @@ impl Files {
 
     pub(super) fn insert(&mut self, name: &str, text: Result<&str, &String>, is_outside: bool) {
         let contents = text.map_err(String::clone).and_then(|text| {
-            json::parse(text).map_err(|why| match why.starts_with("nested") {
-                _ if why.starts_with(json::MERGE_CONFLICT) || why.starts_with(json::TOO_LARGE) => why,
-                true => format!("{why}; move inner schemas to `$defs`"),
-                false => format!("not valid JSON: {why}; use straight double quotes, and no comments or trailing commas"),
+            json::parse(text).map_err(|why| {
+                if why.starts_with(json::MERGE_CONFLICT) || why.starts_with(json::TOO_LARGE) {
+                    why
+                } else if why.starts_with("nested") {
+                    format!("{why}; move inner schemas to `$defs`")
+                } else {
+                    format!("not valid JSON: {why}; use straight double quotes, and no comments or trailing commas")
+                }
             })
         });
         let address = uri::of_file(name);
@@ -149,9 +153,10 @@ impl Files {
             Schema::new("", 0, contents.clone(), contents.clone())
         });
         let writes = rewrite(self, name, &raw.writes, report)?;
-        let reads = match raw.reads == raw.writes {
-            true => writes.clone(),
-            false => rewrite(self, name, &raw.reads, report)?,
+        let reads = if raw.reads == raw.writes {
+            writes.clone()
+        } else {
+            rewrite(self, name, &raw.reads, report)?
         };
         let Schema { writes, reads, .. } = Schema::new(&raw.topic, raw.version, writes, reads);
         Some(Document {

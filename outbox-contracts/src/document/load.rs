@@ -47,11 +47,12 @@ impl Files {
         let text = fs::File::open(path).and_then(|file| {
             let mut bytes = Vec::new();
             let limit = LARGEST_MIB << 20;
-            match file.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
-                true => Err(io::Error::other(format!(
+            if file.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
+                Err(io::Error::other(format!(
                     "the file is larger than {LARGEST_MIB} MiB; split it"
-                ))),
-                false => decode(bytes),
+                )))
+            } else {
+                decode(bytes)
             }
         });
         let is_outside = path

@@ -173,12 +173,13 @@ impl<'f> Resolver<'f> {
         let resource = self.resource(from, address)?;
         let fragment = uri::decoded(fragment);
         let index = &self.reached[resource.file];
-        let found = match fragment.is_empty() || fragment.starts_with('/') {
+        let found = if fragment.is_empty() || fragment.starts_with('/') {
             // Some tools put an id on each definition, and still write pointers from the top of the file.
-            true => resource
+            resource
                 .pointer(&fragment)
-                .or_else(|| index.root.pointer(&fragment).filter(|_| address.is_empty())),
-            false => index.find(&format!("{}#{fragment}", resource.base))?,
+                .or_else(|| index.root.pointer(&fragment).filter(|_| address.is_empty()))
+        } else {
+            index.find(&format!("{}#{fragment}", resource.base))?
         };
         found.ok_or_else(|| {
             "is not defined; correct the part after `#`, or add the definition".to_owned()

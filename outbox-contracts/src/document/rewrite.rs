@@ -230,11 +230,10 @@ impl<'f> Rewriter<'f, '_> {
                 let mut schemas = Map::new();
                 let mut lists = Map::new();
                 for (name, part) in BTreeMap::from_iter(parts) {
-                    match written == "dependencies" && Takes::Names.check(name, part).is_ok() {
-                        true => lists.insert(name.clone(), part.clone()),
-                        false => {
-                            schemas.insert(name.clone(), child(&format!("{written}/{name}"), part))
-                        }
+                    if written == "dependencies" && Takes::Names.check(name, part).is_ok() {
+                        lists.insert(name.clone(), part.clone())
+                    } else {
+                        schemas.insert(name.clone(), child(&format!("{written}/{name}"), part))
                     };
                 }
                 return [(keyword, schemas), ("dependentRequired", lists)]
@@ -296,10 +295,11 @@ impl<'f> Rewriter<'f, '_> {
             .rsplit(['/', '#'])
             .next()
             .unwrap_or_default();
-        let escaped = match reference.contains("#/") && !uri::decoded(last).contains('/') {
-            true => last.to_owned(),
-            false => excerpt(last.trim_end_matches(".json").trim_end_matches(".schema"))
-                .replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
+        let escaped = if reference.contains("#/") && !uri::decoded(last).contains('/') {
+            last.to_owned()
+        } else {
+            excerpt(last.trim_end_matches(".json").trim_end_matches(".schema"))
+                .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
         };
         let stem = uri::member(&escaped);
         let own = &self.targets[0].node.schema["$defs"];

@@ -84,15 +84,17 @@ pub fn advice(
         let only_rules = changes
             .iter()
             .all(|change| matches!(change.edit, Edit::Rule | Edit::Annotation));
-        let repair = match only_rules {
-            true => "restore its validation rules",
-            false => "undo these changes",
+        let repair = if only_rules {
+            "restore its validation rules"
+        } else {
+            "undo these changes"
         };
-        let successor = match has_successor {
-            true => String::new(),
-            false => format!(
+        let successor = if has_successor {
+            String::new()
+        } else {
+            format!(
                 "Put the changes in version {next}, with these arguments and a conversion:\n{attribute}\n"
-            ),
+            )
         };
         return format!(
             "Messages of version {version} may still be stored, so `{title}` must not change: {repair}.\n\

@@ -439,9 +439,10 @@ impl Diff<'_> {
             } else if is_annotation(keyword) {
                 (format!("{keyword} changed"), Edit::Annotation)
             } else {
-                let edit = match is_rule(keyword, [was, is]) {
-                    true => Edit::Rule,
-                    false => Edit::Other,
+                let edit = if is_rule(keyword, [was, is]) {
+                    Edit::Rule
+                } else {
+                    Edit::Other
                 };
                 (
                     format!("{keyword} changed from {} to {}", shown(was), shown(is)),

@@ -109,9 +109,10 @@ impl Schema {
             .into_iter()
             .filter_map(Value::as_object_mut)
         {
-            match *inventory == Inventory::default() {
-                true => root.remove(KEYWORD),
-                false => root.insert(KEYWORD.to_owned(), json!(inventory)),
+            if *inventory == Inventory::default() {
+                root.remove(KEYWORD)
+            } else {
+                root.insert(KEYWORD.to_owned(), json!(inventory))
             };
         }
     }

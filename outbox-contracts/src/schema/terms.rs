@@ -223,11 +223,12 @@ impl Terms {
             ));
         };
         if !same_key(&self.key, &new.key) {
-            let edit = match self.key.is_empty() {
-                true => Caution("stored messages have no key"),
-                false => Withdrawn(
+            let edit = if self.key.is_empty() {
+                Caution("stored messages have no key")
+            } else {
+                Withdrawn(
                     "old and new messages about the same thing get different keys, so they lose their order and partition",
-                ),
+                )
             };
             changed("the key", |terms| key_name(&terms.key), edit);
         }
@@ -249,12 +250,12 @@ impl Terms {
             changed("the order", Self::order_name, edit);
         }
         if !same_key(&self.tenant, &new.tenant) {
-            let edit = match new.tenant.is_empty() {
-                true => Withdrawn("relays no longer claim the stored messages that have a tenant"),
-                false if self.tenant.is_empty() => {
-                    Caution("deploy the topic's relays before its publishers")
-                }
-                false => Caution("stored messages keep the tenant that they have"),
+            let edit = if new.tenant.is_empty() {
+                Withdrawn("relays no longer claim the stored messages that have a tenant")
+            } else if self.tenant.is_empty() {
+                Caution("deploy the topic's relays before its publishers")
+            } else {
+                Caution("stored messages keep the tenant that they have")
             };
             changed("the tenant", |terms| key_name(&terms.tenant), edit);
         }
@@ -266,9 +267,10 @@ impl Terms {
             );
         }
         if self.sealed != new.sealed {
-            let edit = match new.sealed {
-                true => Caution("give the seal to the topic's relays first"),
-                false => Withdrawn("payloads may be stored unencrypted"),
+            let edit = if new.sealed {
+                Caution("give the seal to the topic's relays first")
+            } else {
+                Withdrawn("payloads may be stored unencrypted")
             };
             changed("`sealed`", |terms| terms.sealed.to_string(), edit);
         }

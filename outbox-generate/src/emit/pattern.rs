@@ -105,9 +105,10 @@ fn write(language: Language, hir: &Hir, classes: &mut Classes) -> Option<String>
             let ranges = String::from_iter(class.iter().map(|r| range(r.start(), r.end())));
             let text = format!("[{ranges}]");
             let next = classes.len() + 1;
-            match class.ranges().len() > SMALL_CLASS {
-                true => format!("{MARK}_CLASS_{}{MARK}", classes.entry(text).or_insert(next)),
-                false => text,
+            if class.ranges().len() > SMALL_CLASS {
+                format!("{MARK}_CLASS_{}{MARK}", classes.entry(text).or_insert(next))
+            } else {
+                text
             }
         }
         HirKind::Class(Class::Bytes(class)) => format!(

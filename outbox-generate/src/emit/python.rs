@@ -182,14 +182,16 @@ impl Types<'_> {
                 annotation = format!("typing.NotRequired[{annotation}]");
             }
             body += &Python.comment(&field.description);
-            body += &match is_class {
-                true => format!("{}: {annotation}\n", field.name),
-                false => format!("{}: {annotation},\n", Python.string(&field.name)),
+            body += &if is_class {
+                format!("{}: {annotation}\n", field.name)
+            } else {
+                format!("{}: {annotation},\n", Python.string(&field.name))
             };
         }
-        match is_class {
-            true => format!("class {name}(TypedDict):\n{}", indent(&body).trim_end()),
-            false => format!("{name} = TypedDict(\"{name}\", {{\n{}}})", indent(&body)),
+        if is_class {
+            format!("class {name}(TypedDict):\n{}", indent(&body).trim_end())
+        } else {
+            format!("{name} = TypedDict(\"{name}\", {{\n{}}})", indent(&body))
         }
     }
 }

@@ -67,14 +67,15 @@ impl<'r> Compiler<'r> {
             size.max = size.max.or(count).min(count);
         }
         Ok(
-            match !prefix.is_empty() && [size.min, size.max] == [count; 2] && !unique {
-                true => Shape::Tuple(prefix),
-                false => Shape::List {
+            if !prefix.is_empty() && [size.min, size.max] == [count; 2] && !unique {
+                Shape::Tuple(prefix)
+            } else {
+                Shape::List {
                     prefix,
                     item: Box::new(item),
                     size,
                     unique,
-                },
+                }
             },
         )
     }

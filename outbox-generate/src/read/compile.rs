@@ -268,12 +268,13 @@ impl<'r> Compiler<'r> {
     }
 
     fn of_each_type(&mut self, parts: &Parts<'r>, path: &str) -> Vec<Satisfiable> {
-        let types = parts
-            .types()
-            .unwrap_or_else(|| match parts.has_typed_rules() {
-                true => vec!["object", "array", "string", "number", "boolean", "null"],
-                false => vec!["any"],
-            });
+        let types = parts.types().unwrap_or_else(|| {
+            if parts.has_typed_rules() {
+                vec!["object", "array", "string", "number", "boolean", "null"]
+            } else {
+                vec!["any"]
+            }
+        });
         if types.is_empty() {
             return vec![Err(
                 "no value is valid, because its schemas have no `type` in common".to_owned(),

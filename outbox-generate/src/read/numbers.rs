@@ -42,9 +42,10 @@ pub(super) fn range_of(format: &str) -> Option<(Integer, Integer)> {
             "int128" => 128,
             _ => return None,
         };
-    Some(match format.starts_with('u') {
-        true => (Integer::Natural(0), Integer::Natural(u128::MAX >> unused)),
-        false => ((i128::MIN >> unused).into(), (i128::MAX >> unused).into()),
+    Some(if format.starts_with('u') {
+        (Integer::Natural(0), Integer::Natural(u128::MAX >> unused))
+    } else {
+        ((i128::MIN >> unused).into(), (i128::MAX >> unused).into())
     })
 }
 

@@ -124,17 +124,18 @@ impl<'r> Compiler<'r> {
                 .iter()
                 .filter(|rest| !rest.excepts(PATTERNS, &pattern.source))
             {
-                match rest
+                if rest
                     .owners
                     .iter()
                     .any(|owner| owner.get(PATTERNS).is_some())
                 {
-                    true => self.unchecked(
+                    self.unchecked(
                         "`additionalProperties`",
                         path,
                         ", for names that match a pattern of another schema",
-                    ),
-                    false => schemas.push(rest.schema),
+                    )
+                } else {
+                    schemas.push(rest.schema)
                 }
             }
             object

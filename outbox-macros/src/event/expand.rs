@@ -44,9 +44,10 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
             .where_clause
             .as_ref()
             .map(|clause| quote_spanned!(span=> #clause)),
-        allow: match deprecated {
-            true => quote_spanned!(span=> #allows #[allow(deprecated)]),
-            false => allows.clone(),
+        allow: if *deprecated {
+            quote_spanned!(span=> #allows #[allow(deprecated)])
+        } else {
+            allows.clone()
         },
         methods: *methods,
         sealed: false,

@@ -82,9 +82,10 @@ pub(super) fn expand(event: &Event, variant: &Variant, message: &Message) -> Tok
         quote!(#attrs #nested #vis #name #colon #ty)
     });
     // A unit variant has the payload `{}`, so that it can gain optional fields.
-    let fields = match is_tuple {
-        true => quote_spanned!(span=> (#(#fields),*);),
-        false => quote_spanned!(span=> { #(#fields),* }),
+    let fields = if is_tuple {
+        quote_spanned!(span=> (#(#fields),*);)
+    } else {
+        quote_spanned!(span=> { #(#fields),* })
     };
     quote_spanned! {span=>
         #[#krate::message(#args #runs_validator #variant_of = #event_name)]

@@ -80,9 +80,10 @@ fn impls(
     let info = info(handler, payload, private);
     let policy = handler.policy.expand(krate, private);
     let is_batch = handler.policy.has_batch();
-    let start = match is_batch {
-        true => batch::start(handler, payload, private),
-        false => start(handler, payload, private),
+    let start = if is_batch {
+        batch::start(handler, payload, private)
+    } else {
+        start(handler, payload, private)
     };
     let state = ours("OutboxStateOfTheRouter");
     let bounds = rest.iter().map(|argument| {
@@ -90,9 +91,10 @@ fn impls(
         let span = over(&argument.ty);
         let private = krate.private(span);
         let krate = krate.at(span);
-        match is_batch {
-            true => quote_spanned!(span=> #ty: #private::FromState<#state>),
-            false => quote_spanned!(span=> #ty: #krate::handle::FromDelivery<#state>),
+        if is_batch {
+            quote_spanned!(span=> #ty: #private::FromState<#state>)
+        } else {
+            quote_spanned!(span=> #ty: #krate::handle::FromDelivery<#state>)
         }
     });
     let declared = topic.as_ref().map(|topic| {
@@ -112,22 +114,24 @@ fn impls(
         ident: marker,
         generics: &Generics::default(),
         allow: &TokenStream::new(),
-        reads: vec![match is_batch {
-            true => quote_spanned!(span=> in <#payload as #private::PayloadOfMany>::Taken),
-            false => quote_spanned!(span=> <#payload as #private::Payload>::Message),
+        reads: vec![if is_batch {
+            quote_spanned!(span=> in <#payload as #private::PayloadOfMany>::Taken)
+        } else {
+            quote_spanned!(span=> <#payload as #private::Payload>::Message)
         }],
     }
     .expand();
     let of_message = over(message);
-    let (trait_, assigned) = match is_batch {
-        true => (
+    let (trait_, assigned) = if is_batch {
+        (
             quote_spanned!(span=> PayloadOfMany),
             quote_spanned!(of_message=> type Taken = #message;),
-        ),
-        false => (
+        )
+    } else {
+        (
             quote_spanned!(span=> Payload),
             quote_spanned!(of_message=> type Message = #message;),
-        ),
+        )
     };
     quote_spanned! {span=>
         #allows

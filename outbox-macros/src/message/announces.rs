@@ -114,9 +114,10 @@ fn key(arg: &Arg) -> syn::Result<Vec<String>> {
 }
 
 fn key_parts(text: &str) -> Option<Vec<String>> {
-    let parts = match text.contains(['{', '}']) {
-        true => text.split(['{', '}']).collect(),
-        false => vec!["", text, ""],
+    let parts = if text.contains(['{', '}']) {
+        text.split(['{', '}']).collect()
+    } else {
+        vec!["", text, ""]
     };
     let braces: String = text.matches(['{', '}']).collect();
     let is_valid = braces == "{}".repeat(braces.len() / 2)

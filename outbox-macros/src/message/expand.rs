@@ -52,9 +52,10 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
     });
     let publish = publish(message, bounds.clone(), sound);
     let assertion = sound.then(|| assertion(message)).flatten();
-    let (schema, test) = match sound {
-        true => (schema::items(message), schema::test(message)),
-        false => (None, None),
+    let (schema, test) = if sound {
+        (schema::items(message), schema::test(message))
+    } else {
+        (None, None)
     };
     // A view shares its topic and version with another type, which owns the schema file.
     let test = test.filter(|_| message.role != Some(Role::Reader));

@@ -295,9 +295,12 @@ impl Version {
         if let Some(arg) = args.take("from") {
             let path = errors.ok(arg.path("from = OrderPlacedV1").cloned());
             version.saw_wrong |= path.is_none();
-            version.from = path.map(|path| match path.path.is_ident("none") {
-                true => From::None(Expr::Path(path)),
-                false => From::Message(path),
+            version.from = path.map(|path| {
+                if path.path.is_ident("none") {
+                    From::None(Expr::Path(path))
+                } else {
+                    From::Message(path)
+                }
             });
         }
         version

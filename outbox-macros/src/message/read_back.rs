@@ -133,9 +133,10 @@ impl<'c> Search<'_, 'c> {
                 self.report(&at, OTHER_NAME);
             } else if may_be_missing && attrs.default().is_none() && container.default().is_none() {
                 // serde reads a missing `Option` as `None`, unless a function decodes it.
-                match is_tuple || attrs.deserialize_with().is_some() {
-                    true => self.report(&at, NO_DEFAULT),
-                    false => self.require_option(field, &at, ty),
+                if is_tuple || attrs.deserialize_with().is_some() {
+                    self.report(&at, NO_DEFAULT)
+                } else {
+                    self.require_option(field, &at, ty)
                 }
             }
         }

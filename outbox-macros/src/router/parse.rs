@@ -62,9 +62,10 @@ pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
         list(input, &mut parsed.entries)?;
         while input.peek(Token![;]) {
             input.parse::<Token![;]>()?;
-            match section(input)? == "receives" {
-                true => list(input, &mut parsed.received)?,
-                false => list(input, &mut parsed.required)?,
+            if section(input)? == "receives" {
+                list(input, &mut parsed.received)?
+            } else {
+                list(input, &mut parsed.required)?
             }
         }
         if input.is_empty() {
@@ -147,9 +148,10 @@ impl Parse for Entry {
         if joined {
             input.parse::<Token![..]>()?;
         }
-        let topic: Option<LitStr> = match input.peek(LitStr) {
-            true => Some(input.parse()?),
-            false => None,
+        let topic: Option<LitStr> = if input.peek(LitStr) {
+            Some(input.parse()?)
+        } else {
+            None
         };
         let path = match &topic {
             // A topic has no path, so use a placeholder that gives errors the literal's span.

@@ -61,12 +61,14 @@ pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
 impl Parse for Entry {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let attrs = input.call(Attribute::parse_outer)?;
-        let what = match input.peek(LitStr) {
-            true => Subject::Topic(input.parse()?),
-            false => Subject::Message(input.call(Path::parse_mod_style).map_err(|error| {
-                syn::Error::new(error.span(), "expected the type of a message")
-            })?),
-        };
+        let what =
+            if input.peek(LitStr) {
+                Subject::Topic(input.parse()?)
+            } else {
+                Subject::Message(input.call(Path::parse_mod_style).map_err(|error| {
+                    syn::Error::new(error.span(), "expected the type of a message")
+                })?)
+            };
         word(input, "at")?;
         let pattern = text(input, "a cron pattern: `at \"0 6 * * *\"`")?;
         if !input.peek(Token![in]) {
@@ -79,13 +81,12 @@ impl Parse for Entry {
             input,
             "a time zone: `in \"Europe/Berlin\"`, or `in \"UTC\"`",
         )?;
-        let catch_up = match input.peek(Ident) && !input.peek2(Ident) && !input.peek2(Token![::]) {
-            true => {
-                word(input, "catch_up")?;
-                input.parse::<Token![=]>()?;
-                Some(text(input, "`catch_up = \"all\"`")?)
-            }
-            false => None,
+        let catch_up = if input.peek(Ident) && !input.peek2(Ident) && !input.peek2(Token![::]) {
+            word(input, "catch_up")?;
+            input.parse::<Token![=]>()?;
+            Some(text(input, "`catch_up = \"all\"`")?)
+        } else {
+            None
         };
         Ok(Self {
             attrs,

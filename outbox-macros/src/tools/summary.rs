@@ -72,9 +72,10 @@ fn line_break(attrs: &[Attribute]) -> &'static str {
     let first = attrs.iter().find(|attr| attr.path().is_ident("doc"));
     let first = first.and_then(doc_text).unwrap_or_default();
     let first = first.strip_prefix(' ').unwrap_or(&first);
-    match first.starts_with(|c: char| c.is_alphabetic() || c == '`') {
-        true => "  ",
-        false => "\n\n",
+    if first.starts_with(|c: char| c.is_alphabetic() || c == '`') {
+        "  "
+    } else {
+        "\n\n"
     }
 }
 

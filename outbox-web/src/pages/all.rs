@@ -57,17 +57,16 @@ pub(crate) async fn pause(
     Posted(fields): Posted,
 ) -> Result<Redirect, Failure> {
     let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
-    let notice = match app
+    let notice = if app
         .tables
         .pause_all(&outbox, fields.given("reason"))
         .await?
     {
-        true => None,
-        false => {
-            Notice::AlreadyPaused
-                .unless_repeated(&app, &visit, &fields)
-                .await
-        }
+        None
+    } else {
+        Notice::AlreadyPaused
+            .unless_repeated(&app, &visit, &fields)
+            .await
     };
     app.forget().await;
     Ok(back(&visit, notice))

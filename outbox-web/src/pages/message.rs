@@ -358,11 +358,12 @@ impl Submission<'_> {
 
 /// Redirects to the message's page, or fails if the message had stopped being a dead letter before the change.
 fn done(id: Uuid, is_done: bool) -> Result<Response, Failure> {
-    match is_done {
-        true => Ok(back(id)),
-        false => Err(Failure::bad(
+    if is_done {
+        Ok(back(id))
+    } else {
+        Err(Failure::bad(
             "This message is not a dead letter any more, or it was erased and can only be discarded. Nothing was changed.",
-        )),
+        ))
     }
 }
 

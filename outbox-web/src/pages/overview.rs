@@ -43,9 +43,10 @@ pub(crate) async fn show(
     let shown = matching.chunks(PAGE).nth(current - 1).unwrap_or_default();
     let names: Vec<_> = shown.iter().map(|topic| topic.name).collect();
     let history = app.tables.traffic(&app.outbox, &names, PERIOD).await;
-    let reasons = match topics.iter().any(|topic| topic.dead > 0) {
-        true => Some(app.reasons(visit.operator()).await?),
-        false => None,
+    let reasons = if topics.iter().any(|topic| topic.dead > 0) {
+        Some(app.reasons(visit.operator()).await?)
+    } else {
+        None
     };
     let journal = journal::latest(&app, None).await;
     let mut incidents = stats.incidents();

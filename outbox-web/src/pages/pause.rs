@@ -173,17 +173,16 @@ pub(crate) async fn pause(
 ) -> Result<Redirect, Failure> {
     let outbox = app.operated_by(visit.allowed(|rights| rights.pause)?, &fields);
     let topic = fields.text("topic");
-    let notice = match app
+    let notice = if app
         .tables
         .pause(&outbox, topic, fields.given("reason"))
         .await?
     {
-        true => None,
-        false => {
-            Notice::AlreadyPaused
-                .unless_repeated(&app, &visit, &fields)
-                .await
-        }
+        None
+    } else {
+        Notice::AlreadyPaused
+            .unless_repeated(&app, &visit, &fields)
+            .await
     };
     app.forget().await;
     Ok(back(topic, notice))

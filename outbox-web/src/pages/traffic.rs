@@ -118,9 +118,10 @@ pub(super) fn outlook(topic: &TopicStatus<'_>, traffic: &Traffic) -> Option<Stri
     let since = traffic
         .behind_since()
         .filter(|_| topic.due + topic.running > 0)?;
-    let since = match since == traffic.since {
-        true => format!("Since before {} UTC.", clock(since)),
-        false => format!("Since {} UTC.", clock(since)),
+    let since = if since == traffic.since {
+        format!("Since before {} UTC.", clock(since))
+    } else {
+        format!("Since {} UTC.", clock(since))
     };
     // The history can still show growth when the backlog has already begun to fall.
     let counted = traffic

@@ -28,11 +28,12 @@ async fn confirm(
     State(mails): State<Mails>,
     _delivery: Delivery,
 ) -> std::io::Result<()> {
-    match mails.work.load(SeqCst) {
-        true => Ok(()),
-        false => Err(std::io::Error::other(
+    if mails.work.load(SeqCst) {
+        Ok(())
+    } else {
+        Err(std::io::Error::other(
             mails.error.replace("{order}", &order.order),
-        )),
+        ))
     }
 }
 

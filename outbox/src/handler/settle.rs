@@ -81,16 +81,15 @@ impl Delivery {
                 return Ok(());
             };
             let settled = store::settle(outbox.prepared(), &mut on, *lease, success);
-            match answered(outbox, "settling the message", settled).await? {
-                true => {
-                    parts.lease.settled_in_tx();
-                    cause::set(Cause {
-                        id: delivery.published_id(),
-                        correlation_id: delivery.correlation_id().into_owned(),
-                    });
-                    Ok(())
-                }
-                false => Err(Error::new(Kind::LeaseLost)),
+            if answered(outbox, "settling the message", settled).await? {
+                parts.lease.settled_in_tx();
+                cause::set(Cause {
+                    id: delivery.published_id(),
+                    correlation_id: delivery.correlation_id().into_owned(),
+                });
+                Ok(())
+            } else {
+                Err(Error::new(Kind::LeaseLost))
             }
         })
     }

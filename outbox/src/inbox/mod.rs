@@ -171,11 +171,12 @@ impl Inbox {
             })?;
             let result = result::seal(&outbox, result)?;
             let keep = message.keep(&outbox, &mut on, consumer, &result);
-            match answered(&outbox, ASKING_THE_INBOX, keep).await? {
-                true => Ok(()),
-                false => Err(Error::new(Kind::Inbox(
+            if answered(&outbox, ASKING_THE_INBOX, keep).await? {
+                Ok(())
+            } else {
+                Err(Error::new(Kind::Inbox(
                     "can't keep a result for a message or request that was not received; call `receive` first",
-                ))),
+                )))
             }
         })
     }

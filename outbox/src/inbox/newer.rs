@@ -92,9 +92,10 @@ impl Inbox {
                 }
                 Ok(is_newer)
             };
-            Ok(match answered(&outbox, ASKING_THE_INBOX, advance).await? {
-                true => Freshness::Newer,
-                false => Freshness::Older,
+            Ok(if answered(&outbox, ASKING_THE_INBOX, advance).await? {
+                Freshness::Newer
+            } else {
+                Freshness::Older
             })
         })
     }

@@ -106,10 +106,10 @@ impl Activity {
         let is_busy = |work: &&RecentWork| {
             work.calls_us.saturating_add(work.running_us) / 1_000 > work.period_ms / 2
         };
-        let bottleneck = match work.iter().any(|work| work.is_rate_limited) {
-            true => Some(Bottleneck::RateLimit),
-            false => (call_time >= SLOW_CALL && work.iter().any(is_busy))
-                .then_some(Bottleneck::SlowCalls),
+        let bottleneck = if work.iter().any(|work| work.is_rate_limited) {
+            Some(Bottleneck::RateLimit)
+        } else {
+            (call_time >= SLOW_CALL && work.iter().any(is_busy)).then_some(Bottleneck::SlowCalls)
         };
         Self {
             delivered_per_hour: sum(&|work| hourly(work.delivered, work)),

@@ -151,25 +151,25 @@ impl Erase {
         erased.unrouted = Vec::from_iter(unrouted);
         let topic = &*self.topic;
         let key = &*self.key;
-        (erased.notes, erased.journal) = match self.dry_run {
-            true => store.count_to_erase(topic, key).await.context(ERASING)?,
-            false => {
-                let notes = store.erase_notes(topic, key, &self.entry).await;
-                let notes = notes.context(ERASING)?;
-                if notes > 0 {
-                    self.entry.next();
-                }
-                let journal = store.erase_journal(topic, key, &self.entry).await;
-                (notes, journal.context(ERASING)?)
+        (erased.notes, erased.journal) = if self.dry_run {
+            store.count_to_erase(topic, key).await.context(ERASING)?
+        } else {
+            let notes = store.erase_notes(topic, key, &self.entry).await;
+            let notes = notes.context(ERASING)?;
+            if notes > 0 {
+                self.entry.next();
             }
+            let journal = store.erase_journal(topic, key, &self.entry).await;
+            (notes, journal.context(ERASING)?)
         };
         if erased.journal > 0 {
             self.entry.next();
         }
         let topic = Queue::parse(topic).topic;
-        let digests = match self.dry_run {
-            true => store.count_digests(topic, key).await,
-            false => store.erase_digests(topic, key, &mut self.entry).await,
+        let digests = if self.dry_run {
+            store.count_digests(topic, key).await
+        } else {
+            store.erase_digests(topic, key, &mut self.entry).await
         };
         erased.digests = digests.context("erasing the digests of received records")?;
         Ok(erased)
@@ -190,9 +190,10 @@ impl Erase {
     async fn rows(&mut self, store: &Admin) -> Result<Erased, Error> {
         let mut erased = Erased::default();
         let mut unerased = BTreeSet::new();
-        let along = match self.dry_run {
-            true => &ALONG[..4],
-            false => &ALONG[..],
+        let along = if self.dry_run {
+            &ALONG[..4]
+        } else {
+            &ALONG[..]
         };
         let mut search = Search::new(store, &self.topic, Some(&self.key), along).await?;
         while let Some((phase, ids)) = search.next().await? {
@@ -202,20 +203,20 @@ impl Erase {
             let changed = match phase {
                 _ if ids.is_empty() => continue,
                 Phase::Dead | Phase::Delivered => {
-                    let changed = match self.dry_run {
-                        true => found,
-                        false => store.erase(&ids, key, entry).await.context(ERASING)?,
+                    let changed = if self.dry_run {
+                        found
+                    } else {
+                        store.erase(&ids, key, entry).await.context(ERASING)?
                     };
                     erased.messages += changed;
                     changed
                 }
                 Phase::Waiting if self.waiting => {
-                    let changed = match self.dry_run {
-                        true => found,
-                        false => {
-                            let discarded = store.erase_waiting(&ids, key, entry).await;
-                            discarded.context(ERASING)?
-                        }
+                    let changed = if self.dry_run {
+                        found
+                    } else {
+                        let discarded = store.erase_waiting(&ids, key, entry).await;
+                        discarded.context(ERASING)?
                     };
                     erased.discarded += changed;
                     if changed < found {

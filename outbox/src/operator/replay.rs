@@ -238,9 +238,10 @@ impl Replay {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let oldest = self.in_order.iter().take(limit);
         let ids: Vec<_> = oldest.map(|(_, id)| *id).collect();
-        let changed = match ids.is_empty() {
-            true => 0,
-            false => self.copy(&ids).await?,
+        let changed = if ids.is_empty() {
+            0
+        } else {
+            self.copy(&ids).await?
         };
         for _ in &ids {
             self.in_order.pop_first();

@@ -69,9 +69,10 @@ async fn has_stopped(admin: &Admin, queue: Queue<&str>) -> Result<bool, Error> {
 }
 
 fn being_delivered(queue: Queue<&str>, may_be_paused: bool) -> Error {
-    let pause = match may_be_paused {
-        true => format!(", or pause `{queue}` and wait {} s", FOLLOWED.as_secs()),
-        false => String::new(),
+    let pause = if may_be_paused {
+        format!(", or pause `{queue}` and wait {} s", FOLLOWED.as_secs())
+    } else {
+        String::new()
     };
     Error::config(format!(
         "a relay is delivering the ordered messages of `{queue}`; stop it{pause} (a killed relay counts as running for {} s)",

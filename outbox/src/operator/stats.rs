@@ -281,13 +281,12 @@ impl StatsQuery {
             .iter()
             .filter(|count| count.scheduled > 0 || blocks_key(count));
         let may_fail: HashSet<_> = may_fail.map(|count| count.route.clone()).collect();
-        let failing = match may_fail.is_empty() {
-            true => Ok(Vec::new()),
-            false => {
-                store
-                    .failing(may_fail, topic, self.limit, self.hides_details)
-                    .await
-            }
+        let failing = if may_fail.is_empty() {
+            Ok(Vec::new())
+        } else {
+            store
+                .failing(may_fail, topic, self.limit, self.hides_details)
+                .await
         };
         let failing = failing.context("counting failing messages")?;
         let OutboxStatus {
@@ -300,9 +299,10 @@ impl StatsQuery {
             .status()
             .await
             .context("listing relays, pauses and topics")?;
-        let sources = match topics.values().any(|topic| topic.is_received) {
-            true => store.sources().await.context("listing sources")?,
-            false => Vec::new(),
+        let sources = if topics.values().any(|topic| topic.is_received) {
+            store.sources().await.context("listing sources")?
+        } else {
+            Vec::new()
         };
 
         let mut routes = Vec::new();
@@ -395,9 +395,10 @@ fn add_up(
         if failing.route.blocked_key.is_none() {
             sum.in_backoff += failing.count;
         }
-        let total = match failing.is_postponed {
-            true => &mut sum.postponed,
-            false => &mut sum.failing,
+        let total = if failing.is_postponed {
+            &mut sum.postponed
+        } else {
+            &mut sum.failing
         };
         match total {
             Some(total) => total.add(failing),
@@ -458,9 +459,10 @@ impl RouteStats {
                 ]
             },
             scheduled: count.scheduled,
-            delayed: match is_counted {
-                true => count.scheduled.saturating_sub(sum.in_backoff),
-                false => count.scheduled,
+            delayed: if is_counted {
+                count.scheduled.saturating_sub(sum.in_backoff)
+            } else {
+                count.scheduled
             },
             processing: count.processing,
             delivered: count.delivered,

@@ -37,9 +37,10 @@ impl Stop {
     fn under(self, step: &str) -> Self {
         match self {
             Self::Found { path, reason } => {
-                let dot = match path.is_empty() || path.starts_with('[') {
-                    true => "",
-                    false => ".",
+                let dot = if path.is_empty() || path.starts_with('[') {
+                    ""
+                } else {
+                    "."
                 };
                 Self::Found {
                     path: format!("{step}{dot}{path}"),
@@ -66,12 +67,13 @@ impl ser::Error for Stop {
 }
 
 fn finite(is_finite: bool) -> Result<(), Stop> {
-    match is_finite {
-        true => Ok(()),
-        false => Err(Stop::Found {
+    if is_finite {
+        Ok(())
+    } else {
+        Err(Stop::Found {
             path: String::new(),
             reason: NUMBER,
-        }),
+        })
     }
 }
 

@@ -21,9 +21,10 @@ pub fn from_validator(result: Result<(), impl Serialize>) -> Result<(), Invalid>
             &mut fields,
         );
         fields.sort();
-        match fields.is_empty() {
-            true => Invalid::new("", "breaks a rule"),
-            false => Invalid { fields },
+        if fields.is_empty() {
+            Invalid::new("", "breaks a rule")
+        } else {
+            Invalid { fields }
         }
     })
 }
@@ -58,8 +59,9 @@ fn reason(error: &Value) -> String {
     let limits: Vec<_> = limits
         .filter_map(|name| Some(format!("{name} = {}", error["params"][name].as_number()?)))
         .collect();
-    match limits.is_empty() {
-        true => format!("breaks the rule `{code}`"),
-        false => format!("breaks the rule `{code}({})`", limits.join(", ")),
+    if limits.is_empty() {
+        format!("breaks the rule `{code}`")
+    } else {
+        format!("breaks the rule `{code}({})`", limits.join(", "))
     }
 }

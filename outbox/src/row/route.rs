@@ -199,10 +199,11 @@ impl Route<&str> {
     pub(crate) fn covers(self, stored: Self, is_ordered: impl FnOnce() -> bool) -> bool {
         // A subscriber's relay also fans out the published messages of its topic.
         stored.queue.includes(&self.queue)
-            && match is_ordered() {
+            && if is_ordered() {
                 // The holder of a lane takes its rows whatever their seals, and moves rows without a lane into one.
-                true => self.variant.version == stored.variant.version,
-                false => stored.lane.is_none() && self.variant == stored.variant,
+                self.variant.version == stored.variant.version
+            } else {
+                stored.lane.is_none() && self.variant == stored.variant
             }
     }
 }

@@ -96,11 +96,10 @@ fn foreign(name: &str, generator: &mut SchemaGenerator) -> Schema {
             "01HXQGWYTWFK0STQ1FD8F0PK1X",
         ),
         ("rust_decimal", "Decimal") | ("bigdecimal", "BigDecimal") => {
-            match generator.contract().is_serialize() {
-                true => DecimalText::json_schema(generator),
-                false => {
-                    json_schema!({ "type": ["string", "number"], "pattern": r"^-?\d+(\.\d+)?([eE]\d+)?$" })
-                }
+            if generator.contract().is_serialize() {
+                DecimalText::json_schema(generator)
+            } else {
+                json_schema!({ "type": ["string", "number"], "pattern": r"^-?\d+(\.\d+)?([eE]\d+)?$" })
             }
         }
         _ => panic!(

@@ -244,9 +244,10 @@ impl Lockfile {
         if older == newer {
             round_trip::check_unchanged(schema, message, self.accept)?;
             // A file of an earlier release passes until the user accepts the current form.
-            return match self.accept {
-                true => Ok(vec![(file, schema.to_json())]),
-                false => Ok(Vec::new()),
+            return if self.accept {
+                Ok(vec![(file, schema.to_json())])
+            } else {
+                Ok(Vec::new())
             };
         }
         round_trip::check(schema, message)?;
@@ -403,11 +404,10 @@ fn other_target<M: Message>() -> &'static str {
     let package = std::env::var("CARGO_PKG_NAME")
         .unwrap_or_default()
         .replace('-', "_");
-    match M::PATH.split("::").next() == Some(&package) {
-        true => "",
-        false => {
-            "\nIf only a test uses this message, add `schema = false` to its attribute instead"
-        }
+    if M::PATH.split("::").next() == Some(&package) {
+        ""
+    } else {
+        "\nIf only a test uses this message, add `schema = false` to its attribute instead"
     }
 }
 

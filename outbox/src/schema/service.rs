@@ -174,12 +174,14 @@ impl Service {
             Err(error) if error.kind() == ErrorKind::NotFound => "is missing",
             Err(error) => return Err(format!("can't be read: {error}")),
         };
-        match accept {
-            true if self.to_json() != text => Err(UNSTABLE.to_owned()),
-            true => save(path, &text).map_err(|error| format!("can't be written: {error}")),
-            false => Err(format!(
+        if !accept {
+            Err(format!(
                 "{state}; to write it, run `{COMMAND}`, and commit it"
-            )),
+            ))
+        } else if self.to_json() != text {
+            Err(UNSTABLE.to_owned())
+        } else {
+            save(path, &text).map_err(|error| format!("can't be written: {error}"))
         }
     }
 

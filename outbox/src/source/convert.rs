@@ -400,12 +400,13 @@ fn payload_of(
     form: Form,
     is_truncated: bool,
 ) -> String {
-    let (mut stored, reason) = match is_truncated {
-        true => (
+    let (mut stored, reason) = if is_truncated {
+        (
             record.truncated(parts),
             format!("only its start was stored: {reason}"),
-        ),
-        false => (record.clone(), reason.to_owned()),
+        )
+    } else {
+        (record.clone(), reason.to_owned())
     };
     if let Identity::Guessed { digest, .. } = &parts.identity {
         stored.digest.get_or_insert_with(|| digest.clone());

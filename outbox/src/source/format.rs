@@ -62,9 +62,10 @@ impl<'r> Body<'r> {
             Ok(Cow::Owned(plain)) => (Cow::Owned(plain), Some(bytes)),
             Err(reason) => return (Self::Unreadable(reason), Some(bytes)),
         };
-        let plain = match options.connect_json {
-            true => from_connect_json(&plain).map(Cow::Owned),
-            false => Some(plain),
+        let plain = if options.connect_json {
+            from_connect_json(&plain).map(Cow::Owned)
+        } else {
+            Some(plain)
         };
         (plain.map_or(Self::Tombstone, Self::Bytes), packed)
     }

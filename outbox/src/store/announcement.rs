@@ -34,13 +34,14 @@ impl Written {
     pub(super) fn all(rows: &[Envelope], results: &[Published]) -> Vec<Self> {
         let mut all = Vec::<Self>::new();
         for (row, result) in rows.iter().zip(results) {
-            let written = match result.is_duplicate() {
+            let written = if result.is_duplicate() {
                 // The transaction may lock or replace the existing message, which a claim skips until the commit.
-                true => Self::default(),
-                false => Self {
+                Self::default()
+            } else {
+                Self {
                     message: Some(row.id),
                     announcement: Announcement::of(row),
-                },
+                }
             };
             if all.iter().all(|it| it.announcement != written.announcement) {
                 all.push(written);

@@ -93,9 +93,10 @@ pub(crate) trait Catalog: Send + Sync {
         for list in privileges.chunk_by(is_same_list) {
             let columns = list.iter().filter_map(|it| it.column);
             let columns = Vec::from_iter(columns.map(|name| format!("{quote}{name}{quote}")));
-            let action = match columns.is_empty() {
-                true => list[0].action.to_owned(),
-                false => format!("{} ({})", list[0].action, columns.join(", ")),
+            let action = if columns.is_empty() {
+                list[0].action.to_owned()
+            } else {
+                format!("{} ({})", list[0].action, columns.join(", "))
             };
             let name = self.table_name(list[0].table);
             match tables.iter_mut().find(|(known, _)| *known == name) {

@@ -134,12 +134,13 @@ impl Answers {
     }
 
     fn set_speed(&mut self, login: &Login, is_slow: bool) {
-        let new = match is_slow {
-            true => Speed::Slow {
+        let new = if is_slow {
+            Speed::Slow {
                 answer: None,
                 call: Arc::default(),
-            },
-            false => Speed::Quick,
+            }
+        } else {
+            Speed::Quick
         };
         match self.speed(login) {
             Some(Speed::Slow { .. }) if is_slow => {}

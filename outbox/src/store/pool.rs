@@ -253,11 +253,12 @@ pub(crate) fn connect_briefly(url: &str) -> Result<DatabaseUrl, Error> {
 }
 
 fn options<DB: sqlx::Database>(keeps_connections: bool) -> PoolOptions<DB> {
-    match keeps_connections {
-        true => PoolOptions::new().max_connections(POOL),
-        false => PoolOptions::new()
+    if keeps_connections {
+        PoolOptions::new().max_connections(POOL)
+    } else {
+        PoolOptions::new()
             .max_connections(1)
-            .after_release(|_, _| Box::pin(async { Ok(false) })),
+            .after_release(|_, _| Box::pin(async { Ok(false) }))
     }
 }
 

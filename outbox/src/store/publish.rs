@@ -281,9 +281,10 @@ pub(super) async fn write(
         });
         // A message that is larger than a chunk is sent on its own.
         let (chunk, later) = rest.split_at(fits.count().max(1));
-        match chunk.iter().all(|envelope| envelope.fresh) {
-            true => insert_fresh(writer, chunk, &mut published).await?,
-            false => insert_chunk(writer, chunk, &mut published).await?,
+        if chunk.iter().all(|envelope| envelope.fresh) {
+            insert_fresh(writer, chunk, &mut published).await?
+        } else {
+            insert_chunk(writer, chunk, &mut published).await?
         }
         rest = later;
     }

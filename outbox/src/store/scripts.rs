@@ -92,11 +92,12 @@ pub(super) const OLD_TABLE: &str = "<<old>>";
 pub(super) fn old_table(name: &str, outbox: &Table, default_schema: &str) -> Result<Table, Error> {
     let old = Table::parse(name)?;
     let [old_schema, schema] = [&old, outbox].map(|table| table.schema().unwrap_or(default_schema));
-    match (old_schema, old.name()) == (schema, outbox.name()) {
-        true => Err(name_is_taken(&format!(
+    if (old_schema, old.name()) == (schema, outbox.name()) {
+        Err(name_is_taken(&format!(
             "the hand-written table and the outbox are both named `{name}`"
-        ))),
-        false => Ok(old),
+        )))
+    } else {
+        Ok(old)
     }
 }
 

@@ -133,9 +133,10 @@ pub(super) fn fill(sql: &str, name: &str, value: &str) -> String {
 /// Fills in `<<state>>`, the values of `state` and `settled_at` in a publisher's INSERT. For change data capture, rows are written as
 /// already delivered at the time `now`.
 pub(super) fn fill_state(sql: &str, captured: bool, now: &str) -> String {
-    match captured {
-        true => fill(sql, "state", &format!("'delivered', {now}")),
-        false => fill(sql, "state", "'pending', NULL"),
+    if captured {
+        fill(sql, "state", &format!("'delivered', {now}"))
+    } else {
+        fill(sql, "state", "'pending', NULL")
     }
 }
 

@@ -55,9 +55,10 @@ impl Table {
 
     /// How to call the `outbox` command for this table. A valid name needs no quotes in a shell.
     pub(crate) fn command(&self) -> String {
-        match *self == Self::default() {
-            true => "outbox".to_owned(),
-            false => format!("outbox --table {self}"),
+        if *self == Self::default() {
+            "outbox".to_owned()
+        } else {
+            format!("outbox --table {self}")
         }
     }
 

@@ -110,9 +110,10 @@ fn mode(url: &str) -> String {
 }
 
 fn verifying_mode(url: &str) -> &'static str {
-    match is_postgres(url) {
-        true => "sslmode=verify-full",
-        false => "ssl-mode=verify_identity",
+    if is_postgres(url) {
+        "sslmode=verify-full"
+    } else {
+        "ssl-mode=verify_identity"
     }
 }
 
@@ -128,9 +129,10 @@ fn is_postgres(url: &str) -> bool {
 
 /// The names and values in a URL's query and fragment. Text that may be part of a password is left out.
 pub fn parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
-    let host = match has_host_and_path(url) {
-        true => url,
-        false => url.rsplit('@').next().unwrap_or(url),
+    let host = if has_host_and_path(url) {
+        url
+    } else {
+        url.rsplit('@').next().unwrap_or(url)
     };
     let pairs = host.split(['?', '&', '#']).skip(1);
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))

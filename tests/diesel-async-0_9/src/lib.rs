@@ -22,9 +22,10 @@ impl Enlist for Tx<'_> {
 
 /// Refuses a connection on which a transaction was cancelled.
 pub fn checked(conn: &mut AsyncPgConnection) -> Result<&mut AsyncPgConnection, DieselError> {
-    match AnsiTransactionManager::is_broken_transaction_manager(conn) {
-        true => Err(DieselError::BrokenTransactionManager),
-        false => Ok(conn),
+    if AnsiTransactionManager::is_broken_transaction_manager(conn) {
+        Err(DieselError::BrokenTransactionManager)
+    } else {
+        Ok(conn)
     }
 }
 

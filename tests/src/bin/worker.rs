@@ -85,9 +85,10 @@ async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Re
         Ok(tables) => builder.outboxes(tables.split(' ').map(outbox::relay::Outboxes::table)),
         Err(_) => builder,
     };
-    let builder = match settings.listener {
-        true => builder.listener(url),
-        false => builder,
+    let builder = if settings.listener {
+        builder.listener(url)
+    } else {
+        builder
     };
     builder
         .build()

@@ -131,9 +131,10 @@ impl Relay {
 /// Moves a statement on by a step; its rows if it has ended.
 fn answered(statement: &mut Option<Statement>, share: f64) -> f64 {
     let ended = statement.take_if(|statement| {
-        match statement.work > 0.0 {
-            true => statement.work -= STEP * share,
-            false => statement.network -= STEP,
+        if statement.work > 0.0 {
+            statement.work -= STEP * share
+        } else {
+            statement.network -= STEP
         }
         statement.work <= 0.0 && statement.network <= 0.0
     });

@@ -102,9 +102,10 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
         report::print_course(&faults);
     }
     db.remove().await;
-    Ok(match good {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if good {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 

@@ -84,9 +84,10 @@ pub(crate) fn print_memory(samples: &Samples, steady: u32) {
     longest.sort_by_key(|(_, samples)| std::cmp::Reverse(samples.len()));
     for (process, samples) in longest.into_iter().take(PROCESSES) {
         let quarter = (samples.len() / 4).max(1);
-        let name = match *process == steady {
-            true => format!("relay {process}, never killed"),
-            false => format!("relay {process}"),
+        let name = if *process == steady {
+            format!("relay {process}, never killed")
+        } else {
+            format!("relay {process}")
         };
         println!(
             "{name:<26}{:>8}{:>24}{:>24}",

@@ -123,9 +123,10 @@ fn impossible_statuses_and_a_zero_timeout_are_refused() {
 async fn busy_at_first(status: StatusCode, retry_after: &str) -> (HttpBuilder, Requests) {
     let (is_first, retry_after) = (Arc::new(AtomicBool::new(true)), retry_after.to_owned());
     let (url, requests) = server(move || {
-        let response = match is_first.swap(false, Ordering::SeqCst) {
-            true => (status, [(RETRY_AFTER, retry_after.clone())]).into_response(),
-            false => StatusCode::OK.into_response(),
+        let response = if is_first.swap(false, Ordering::SeqCst) {
+            (status, [(RETRY_AFTER, retry_after.clone())]).into_response()
+        } else {
+            StatusCode::OK.into_response()
         };
         async { response }
     })

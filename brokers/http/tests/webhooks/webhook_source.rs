@@ -390,9 +390,10 @@ async fn full_messages_cross_webhooks_in_order_through_faults() {
     if let Some(instance) = crossing::instance() {
         let ports: [[u16; 2]; 2] = serde_json::from_str(&instance.broker).expect("ports");
         let [server, proxy] = ports[instance.index];
-        let source = match instance.is_receiver {
-            true => serve(server, builder("hooks")),
-            false => builder("hooks").build().expect("a source"),
+        let source = if instance.is_receiver {
+            serve(server, builder("hooks"))
+        } else {
+            builder("hooks").build().expect("a source")
         };
         return instance.run(sink(proxy, false), source).await;
     }

@@ -195,12 +195,11 @@ impl Member {
                 _ => entry.set_offset(Offset::Invalid)?,
             }
         }
-        let result = match has_moved {
-            true => {
-                restore::mark(&entries, &self.checkpoint);
-                self.consumer.commit(&entries, CommitMode::Sync)
-            }
-            false => Ok(()),
+        let result = if has_moved {
+            restore::mark(&entries, &self.checkpoint);
+            self.consumer.commit(&entries, CommitMode::Sync)
+        } else {
+            Ok(())
         };
         match result {
             Ok(()) => self.committed = positions,

@@ -307,9 +307,10 @@ impl NatsReader {
     }
 
     async fn pull(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
-        let (batch, max_bytes) = match std::mem::take(&mut self.next_is_large) {
-            true => (1, 0),
-            false => (limit, BATCH_BYTES),
+        let (batch, max_bytes) = if std::mem::take(&mut self.next_is_large) {
+            (1, 0)
+        } else {
+            (limit, BATCH_BYTES)
         };
         let (batch, max_bytes, wait) = self.consumer.config.limit(batch, max_bytes, TO_WAIT);
         let mut answers = self.request_batch(batch, max_bytes, wait).await?;
@@ -441,9 +442,10 @@ impl Reader for NatsReader {
             if !self.is_synced() {
                 self.sync().await?;
             }
-            let records = match self.fetched < self.consumer.delivered.stream_seq {
-                true => self.catch_up(limit).await?,
-                false => self.pull(limit).await?,
+            let records = if self.fetched < self.consumer.delivered.stream_seq {
+                self.catch_up(limit).await?
+            } else {
+                self.pull(limit).await?
             };
             if !records.is_empty() {
                 return Ok(records);

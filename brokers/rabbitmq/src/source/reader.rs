@@ -302,9 +302,10 @@ fn is_unparsable(error: &lapin::Error) -> bool {
 
 /// An unreadable message fails whichever call is running, and its error must stay recognizable.
 fn described(error: lapin::Error, what: &str) -> SourceError {
-    match is_unparsable(&error) {
-        true => error.into(),
-        false => format!("{what}: {error}").into(),
+    if is_unparsable(&error) {
+        error.into()
+    } else {
+        format!("{what}: {error}").into()
     }
 }
 
@@ -341,9 +342,10 @@ impl Reader for RabbitMqReader {
 
     async fn keep_alive(&mut self) -> Result<(), SourceError> {
         self.collect().map_err(|error| self.explained(error))?;
-        match self.channel.status().connected() {
-            true => Ok(()),
-            false => Err("the connection to RabbitMQ was lost".into()),
+        if self.channel.status().connected() {
+            Ok(())
+        } else {
+            Err("the connection to RabbitMQ was lost".into())
         }
     }
 

@@ -128,13 +128,13 @@ impl Sent {
 
 /// Invalid base64 is left as it is, so that the dead letter shows it.
 fn decoded(body: String, attributes: &Attributes) -> Vec<u8> {
-    match attributes
-        .get(ENCODING)
-        .is_some_and(|encoding| encoding == BASE64.as_bytes())
-    {
-        true if body == EMPTY_BODY => Vec::new(),
-        true => STANDARD.decode(&body).unwrap_or_else(|_| body.into_bytes()),
-        false => body.into_bytes(),
+    let encoding = attributes.get(ENCODING);
+    if encoding.is_none_or(|encoding| encoding != BASE64.as_bytes()) {
+        body.into_bytes()
+    } else if body == EMPTY_BODY {
+        Vec::new()
+    } else {
+        STANDARD.decode(&body).unwrap_or_else(|_| body.into_bytes())
     }
 }
 

@@ -43,9 +43,10 @@ impl Played {
         let router = Router::new().fallback(move |request: String| {
             let behaviour = *shared.lock().expect("not poisoned");
             async move {
-                match request.contains("Action=") {
-                    true => sns(&request, behaviour),
-                    false => sqs(&request, behaviour),
+                if request.contains("Action=") {
+                    sns(&request, behaviour)
+                } else {
+                    sqs(&request, behaviour)
                 }
             }
         });

@@ -26,9 +26,10 @@ pub(super) async fn change(
     if how.dry_run || ids.len() > 1 {
         // A message that is dead-lettered after this check is not part of the question, so it is not changed.
         for id in std::mem::take(&mut ids) {
-            match applies(id).await? {
-                true => ids.push(id),
-                false => missing.push(id),
+            if applies(id).await? {
+                ids.push(id)
+            } else {
+                missing.push(id)
             }
         }
         let dead = ids.len() as u64;

@@ -78,9 +78,10 @@ fn is_stdin(path: &Path) -> bool {
 }
 
 fn read(what: &str, path: &Path, limit: usize) -> Result<String, Failure> {
-    let text = match is_stdin(path) {
-        true => file::read_up_to(io::stdin(), limit),
-        false => File::open(path).and_then(|input| file::read_up_to(input, limit)),
+    let text = if is_stdin(path) {
+        file::read_up_to(io::stdin(), limit)
+    } else {
+        File::open(path).and_then(|input| file::read_up_to(input, limit))
     };
     text.map_err(|error| {
         Failure::Usage(format!(

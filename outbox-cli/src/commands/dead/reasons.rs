@@ -29,9 +29,10 @@ pub(super) async fn reasons(database: &Database, args: &Reasons) -> Result<(), F
     if tally.letters == 0 {
         return none(database, &args.filter, args.json).await;
     }
-    match args.json {
-        true => Ok(()),
-        false => print(&format!("{}\n{}", tally.table(usize::MAX), tally.total(""))),
+    if args.json {
+        Ok(())
+    } else {
+        print(&format!("{}\n{}", tally.table(usize::MAX), tally.total("")))
     }
 }
 
@@ -99,12 +100,13 @@ impl Totals {
 
     /// Formats the total, and says if only the newest dead letters were counted.
     fn total(&self, matching: &str) -> String {
-        match self.more {
-            true => format!(
+        if self.more {
+            format!(
                 "{MOST}+ dead letters{matching}; only the newest {} are counted",
                 thousands(MOST)
-            ),
-            false => format!("{}{matching}", counted(self.letters, "dead letter")),
+            )
+        } else {
+            format!("{}{matching}", counted(self.letters, "dead letter"))
         }
     }
 

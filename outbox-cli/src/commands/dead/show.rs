@@ -19,9 +19,10 @@ pub(super) async fn show(database: &Database, args: &Show) -> Result<(), Failure
     let Some(letter) = letters(database).find(id).await? else {
         return Err(not_dead(database, id).await?);
     };
-    let contents = match args.payload {
-        true => database.outbox.contents(&database.handle, id).await?,
-        false => None,
+    let contents = if args.payload {
+        database.outbox.contents(&database.handle, id).await?
+    } else {
+        None
     };
     if args.json {
         let mut json = letter::as_json(&letter);

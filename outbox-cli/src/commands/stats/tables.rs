@@ -42,9 +42,10 @@ pub(super) fn text(stats: &Stats) -> String {
 
 /// A table without rows is left out.
 fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
-    match rows.is_empty() {
-        true => String::new(),
-        false => fitted_table(header, rows),
+    if rows.is_empty() {
+        String::new()
+    } else {
+        fitted_table(header, rows)
     }
 }
 
@@ -207,9 +208,10 @@ fn hint((text, arguments): &Hint) -> String {
         return wrapped(text);
     };
     let command = format!("{OUTBOX} {arguments}");
-    match text.len() + command.len() < WIDTH.into() {
-        true => format!("{} {command}\n", safe(text)),
-        false => format!("{}  {command}\n", wrapped(text)),
+    if text.len() + command.len() < WIDTH.into() {
+        format!("{} {command}\n", safe(text))
+    } else {
+        format!("{}  {command}\n", wrapped(text))
     }
 }
 

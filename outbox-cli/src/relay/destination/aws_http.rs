@@ -80,8 +80,9 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Connec
 
 /// The SDK retries both kinds of error.
 fn failed(error: reqwest::Error) -> ConnectorError {
-    match error.is_timeout() {
-        true => ConnectorError::timeout(root_cause(error).into()),
-        false => ConnectorError::io(root_cause(error).into()),
+    if error.is_timeout() {
+        ConnectorError::timeout(root_cause(error).into())
+    } else {
+        ConnectorError::io(root_cause(error).into())
     }
 }

@@ -84,13 +84,16 @@ pub(crate) fn with_config<T>(
     let wants_tls = ["security.protocol", "sasl.mechanism", "sasl.mechanisms"]
         .into_iter()
         .any(|name| config.get(name).is_some());
-    new(config).map_err(|error| match wants_tls {
-_ if !cfg!(feature = "kafka-compression") && error.to_string().contains("compression.") => {
-format!("{error}; for gzip and zstd, reinstall the command with `--features kafka-compression`") }
-        true if !cfg!(feature = "kafka-ssl") => {
-            format!("{error}; for TLS and SASL, reinstall the command with `--features kafka-ssl`")
-        }
-        _ => error.to_string(),
+    new(config).map_err(|error| {
+        let (purpose, feature) =
+            if !cfg!(feature = "kafka-compression") && error.to_string().contains("compression.") {
+                ("gzip and zstd", "kafka-compression")
+            } else if wants_tls && !cfg!(feature = "kafka-ssl") {
+                ("TLS and SASL", "kafka-ssl")
+            } else {
+                return error.to_string();
+            };
+        format!("{error}; for {purpose}, reinstall the command with `--features {feature}`")
     })
 }
 

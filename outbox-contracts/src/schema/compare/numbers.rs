@@ -151,10 +151,10 @@ impl Branch<'_> {
         };
         let low = least.float();
         let high = most.float();
-        let special = match is_integer {
-            true => [least.whole(), most.whole(), 0, -1].map(whole),
-            false => [low.midpoint(high), low, high, start + 0.123_456_789]
-                .map(|float| Some(float.into())),
+        let special = if is_integer {
+            [least.whole(), most.whole(), 0, -1].map(whole)
+        } else {
+            [low.midpoint(high), low, high, start + 0.123_456_789].map(|float| Some(float.into()))
         };
         let within = move |value: Option<Value>| value.filter(|value| range.contains(value));
         let further = move |sign: i128| (3..).map_while(move |offset| within(nth(sign * offset)));

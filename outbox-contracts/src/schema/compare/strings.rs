@@ -52,14 +52,15 @@ impl<'s> Comparison<'s> {
             .filter(|format| writer.formats().all(|written| written != *format))
         {
             let patterns = exact(format);
-            let example = match patterns.is_empty() {
-                true => estimate(format)
+            let example = if patterns.is_empty() {
+                estimate(format)
                     .and_then(|(_, all)| avoiding(all))
-                    .or(Some(Err(Missing::NotFound))),
-                false => patterns
+                    .or(Some(Err(Missing::NotFound)))
+            } else {
+                patterns
                     .iter()
                     .filter_map(|pattern| avoiding(pattern))
-                    .min_by_key(Result::is_err),
+                    .min_by_key(Result::is_err)
             };
             let why = match writer.formats().next() {
                 Some(written) => {
@@ -197,13 +198,13 @@ impl<'s> Comparison<'s> {
                     }
                 })
         };
-        let patterns = branch
-            .patterns
-            .iter()
-            .map(|(pattern, wanted)| match wanted {
-                true => self.matches(pattern, text),
-                false => !self.matches(pattern, text),
-            });
+        let patterns = branch.patterns.iter().map(|(pattern, wanted)| {
+            if *wanted {
+                self.matches(pattern, text)
+            } else {
+                !self.matches(pattern, text)
+            }
+        });
         let formats = branch.formats().map(|format| {
             match (&branch.format_patterns(format, role)[..], estimate(format)) {
                 ([], _) if branch.values.is_some() => Valid::Yes,

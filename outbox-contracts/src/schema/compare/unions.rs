@@ -143,11 +143,10 @@ impl<'s> Comparison<'s> {
         if !reader.kind.includes(writer.kind) {
             let read = reader.kind.name();
             let written = writer.kind.name();
-            let why = match writer.has("type") {
-                true => format!("the writer produces {written}, but the reader expects {read}"),
-                false => {
-                    format!("the writer may produce any value, but the reader accepts only {read}")
-                }
+            let why = if writer.has("type") {
+                format!("the writer produces {written}, but the reader expects {read}")
+            } else {
+                format!("the writer may produce any value, but the reader accepts only {read}")
             };
             return vec![Problem::new(path, why, self.example(writer))];
         }

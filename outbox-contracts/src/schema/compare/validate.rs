@@ -150,11 +150,11 @@ impl<'s> Comparison<'s> {
 
     fn fits_member(&self, member: &Member<'s>, value: &Value, role: Role) -> Valid {
         self.validate(&member.certain, value, role).and(|| {
-            match member.certain.len() == member.possible.len() {
-                true => Valid::Yes,
-                false => self
-                    .validate(&member.possible, value, role)
-                    .max(Valid::Unknown),
+            if member.certain.len() == member.possible.len() {
+                Valid::Yes
+            } else {
+                self.validate(&member.possible, value, role)
+                    .max(Valid::Unknown)
             }
         })
     }
@@ -190,11 +190,12 @@ impl<'s> Comparison<'s> {
                 let count = found.iter().filter(|found| **found == Valid::Yes).count() as u64;
                 let limit =
                     |keyword: &str, default| node.schema[keyword].as_u64().unwrap_or(default);
-                results.push(match found.contains(&Valid::Unknown) {
-                    true => Valid::Unknown,
-                    false => (limit("minContains", 1)..=limit("maxContains", u64::MAX))
+                results.push(if found.contains(&Valid::Unknown) {
+                    Valid::Unknown
+                } else {
+                    (limit("minContains", 1)..=limit("maxContains", u64::MAX))
                         .contains(&count)
-                        .into(),
+                        .into()
                 });
             }
         }

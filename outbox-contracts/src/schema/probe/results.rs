@@ -170,9 +170,10 @@ pub(in crate::schema) fn of_code(site: &mut Site, places: &[Place], subject: &dy
                 let written = written
                     .pointer(&place.pointer)
                     .filter(|value| !value.is_array() && !value.is_object())?;
-                Some(match payload.pointer(&place.pointer) == Some(written) {
-                    true => true.into(),
-                    false => written.to_string().into(),
+                Some(if payload.pointer(&place.pointer) == Some(written) {
+                    true.into()
+                } else {
+                    written.to_string().into()
                 })
             }
             (Code::Rule, Ok(violated)) => {

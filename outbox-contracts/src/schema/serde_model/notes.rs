@@ -185,9 +185,10 @@ pub(super) fn describe_attributes(notes: &Notes) -> bool {
 
 fn store(root: &mut Value, notes: &Notes) {
     if let Value::Object(root) = root {
-        match notes.is_empty() {
-            true => root.remove(KEYWORD),
-            false => root.insert(KEYWORD.to_owned(), json!(notes)),
+        if notes.is_empty() {
+            root.remove(KEYWORD)
+        } else {
+            root.insert(KEYWORD.to_owned(), json!(notes))
         };
     }
 }

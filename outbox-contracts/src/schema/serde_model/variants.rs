@@ -22,13 +22,19 @@ impl<'r> Pairing<'_, 'r> {
         }
         let of_reader = names(self.read);
         let shared = Vec::from_iter(meant.names.iter().filter(|name| of_reader.contains(name)));
-        let has_same_kind = |one: &Alternative| match shared.is_empty() {
-            true => !one.is_tagged() && !meant.is_tagged() && one.json_type() == meant.json_type(),
-            false => shared.iter().all(|name| one.names.contains(*name)),
+        let has_same_kind = |one: &Alternative| {
+            if shared.is_empty() {
+                !one.is_tagged() && !meant.is_tagged() && one.json_type() == meant.json_type()
+            } else {
+                shared.iter().all(|name| one.names.contains(*name))
+            }
         };
-        let score = |one: &Alternative| match shared.is_empty() {
-            false if one.untagged.is_subset(&meant.names) => usize::MAX,
-            _ => similarity(meant, one),
+        let score = |one: &Alternative| {
+            if !shared.is_empty() && one.untagged.is_subset(&meant.names) {
+                usize::MAX
+            } else {
+                similarity(meant, one)
+            }
         };
         let others = self.other_names();
         let candidates = self.read.iter().rev().chain(chosen);

@@ -195,9 +195,10 @@ impl Steps<'_> {
             };
             format!("`{path}`: {why}{advice}")
         }));
-        match found.is_empty() {
-            true => self.try_payloads(older, sample, is_latest),
-            false => found.into_iter().collect(),
+        if found.is_empty() {
+            self.try_payloads(older, sample, is_latest)
+        } else {
+            found.into_iter().collect()
         }
     }
 

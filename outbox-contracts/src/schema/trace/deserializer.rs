@@ -171,10 +171,11 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         self.report::<V>(true);
-        match type_name::<V>().contains("::__Visitor") && !is_library(type_name::<V>()) {
+        if type_name::<V>().contains("::__Visitor") && !is_library(type_name::<V>()) {
             // A derived visitor also reads its field from a sequence, and only then names the field's type.
-            true => visitor.visit_seq(Items(vec![self].into_iter())),
-            false => self.value.clone().deserialize_newtype_struct(name, visitor),
+            visitor.visit_seq(Items(vec![self].into_iter()))
+        } else {
+            self.value.clone().deserialize_newtype_struct(name, visitor)
         }
     }
 

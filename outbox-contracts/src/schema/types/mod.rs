@@ -286,12 +286,12 @@ impl<'w> Walk<'w> {
             let displays = ["ToString", name::base(ty)]
                 .iter()
                 .any(|prefix| key.ends_with(&format!("{prefix}::to_string")));
-            let (origin, owner) = match displays {
-                true if !name::is_library(ty) => (Origin::User, name::base(ty)),
-                true if name::split(ty).1.into_iter().all(name::is_library) => {
-                    (Origin::Library, "")
-                }
-                _ => (Origin::User, owner),
+            let (origin, owner) = if displays && !name::is_library(ty) {
+                (Origin::User, name::base(ty))
+            } else if displays && name::split(ty).1.into_iter().all(name::is_library) {
+                (Origin::Library, "")
+            } else {
+                (Origin::User, owner)
             };
             self.inventory.keys.push(at.site(
                 Code::Serialize,
@@ -362,9 +362,10 @@ impl<'w> Walk<'w> {
             ..at.site(*kind, Origin::Library, "", module)
         };
         // These modules write the standard form of their values, which a schema can describe.
-        match ["time::rfc3339", "rust_decimal::str"].contains(&module) {
-            true => self.suspects.push(site),
-            false => self.inventory.sites.push(site),
+        if ["time::rfc3339", "rust_decimal::str"].contains(&module) {
+            self.suspects.push(site)
+        } else {
+            self.inventory.sites.push(site)
         }
     }
 

@@ -146,10 +146,13 @@ impl<'s> Generator<'s> {
         let known = matching
             .flatten()
             .or_else(|| formatted(schema).map(Value::from));
-        known.unwrap_or_else(|| match self.is_full || schema.contains_key("format") {
-            true => text(schema).into(),
-            // Decimal numbers are the common type that enforces a pattern while it decodes.
-            false => fitted(if has_pattern { "1" } else { self.filler }, schema),
+        known.unwrap_or_else(|| {
+            if self.is_full || schema.contains_key("format") {
+                text(schema).into()
+            } else {
+                // Decimal numbers are the common type that enforces a pattern while it decodes.
+                fitted(if has_pattern { "1" } else { self.filler }, schema)
+            }
         })
     }
 }

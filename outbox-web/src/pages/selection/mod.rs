@@ -138,9 +138,10 @@ impl Selection {
             action.verb(),
             counted(eligible.len() as u64, "message")
         );
-        let title = match eligible.is_empty() {
-            true => format!("No selected message can be {}", action.participle()),
-            false => format!("{command}?"),
+        let title = if eligible.is_empty() {
+            format!("No selected message can be {}", action.participle())
+        } else {
+            format!("{command}?")
         };
         let rows = self.ids.iter().map(|&id| {
             let story = find(&self.stories, id);
@@ -185,16 +186,17 @@ impl Selection {
         let mut outcomes = HashMap::new();
         let mut failure = None;
         for id in self.in_safe_order() {
-            let outcome = match repeated.contains(&id) {
-                true => Outcome::Repeated,
-                false => match action.apply(app, &self.outbox, id, reason).await {
+            let outcome = if repeated.contains(&id) {
+                Outcome::Repeated
+            } else {
+                match action.apply(app, &self.outbox, id, reason).await {
                     Ok(true) => Outcome::Changed,
                     Ok(false) => Outcome::Unchanged,
                     Err(error) => {
                         failure = Some(Failure::from(error));
                         Outcome::Failed
                     }
-                },
+                }
             };
             outcomes.insert(id, outcome);
             if failure.is_some() {

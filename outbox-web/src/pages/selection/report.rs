@@ -163,9 +163,10 @@ impl Report {
             counted(all as u64, "message"),
             self.action.participle()
         );
-        match changed < all {
-            true => format!("{changed} of {title}"),
-            false => title,
+        if changed < all {
+            format!("{changed} of {title}")
+        } else {
+            title
         }
     }
 }

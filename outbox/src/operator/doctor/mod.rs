@@ -108,9 +108,10 @@ impl Outbox {
             exposures => exposures?,
         };
         open.retain(Exposure::is_open);
-        match open.is_empty() {
-            true => Ok(()),
-            false => Err(privileges::refusal(&open)),
+        if open.is_empty() {
+            Ok(())
+        } else {
+            Err(privileges::refusal(&open))
         }
     }
 }
@@ -228,9 +229,10 @@ async fn examine_tables(
         .iter()
         .any(|it| it.privilege == history && !it.is_partial);
     if !is_hidden && !role.lacking.contains(&history) {
-        let versions = match role.held.contains(&history) {
-            true => catalog.applied_migrations().await?,
-            false => Vec::new(),
+        let versions = if role.held.contains(&history) {
+            catalog.applied_migrations().await?
+        } else {
+            Vec::new()
         };
         findings.extend(damaged(store, &versions).await?);
     }
@@ -337,16 +339,17 @@ fn held_back_vacuum(holder: &VacuumHolder) -> Finding {
         is_slot,
         transactions,
     } = holder;
-    let (kind, fix) = match is_slot {
-        true => (
+    let (kind, fix) = if *is_slot {
+        (
             "replication slot",
             "start its standby, or end the standby's long query; only if the standby is gone for good, drop the slot with \
              `pg_drop_replication_slot`",
-        ),
-        false => (
+        )
+    } else {
+        (
             "standby",
             "end the standby's long query, or turn off its `hot_standby_feedback`",
-        ),
+        )
     };
     Finding::warning(
         "held_back_vacuum",

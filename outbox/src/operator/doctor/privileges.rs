@@ -33,9 +33,10 @@ impl Review<'_> {
                 continue;
             }
             let problem = format!("the role {grantee} lacks privileges to {}", purpose.text);
-            let finding = match purpose.is_essential {
-                true => Finding::error(CHECK, problem, RUN),
-                false => Finding::warning(CHECK, problem, format!("if you use that, {RUN}")),
+            let finding = if purpose.is_essential {
+                Finding::error(CHECK, problem, RUN)
+            } else {
+                Finding::warning(CHECK, problem, format!("if you use that, {RUN}"))
             };
             findings.push(finding.with_sql(catalog.grants(&lacking, grantee)));
         }
@@ -124,9 +125,10 @@ pub(super) fn exposed(exposure: Exposure) -> Finding {
     let Exposure {
         grantee, tables, ..
     } = &exposure;
-    let run = match exposure.is_membership {
-        true => "have an administrator run",
-        false => RUN,
+    let run = if exposure.is_membership {
+        "have an administrator run"
+    } else {
+        RUN
     };
     let unless_intended = format!("unless you intend that, {run}");
     let finding = match (exposure.is_public, exposure.is_guarded) {

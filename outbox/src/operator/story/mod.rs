@@ -239,9 +239,10 @@ async fn with_copies(
         Target::Id(_) => own.as_ref().and_then(|own| own.dedup_key.clone()),
         Target::DedupKey { key, .. } => Some(key.clone()),
     };
-    let story = match names_one_copy {
-        true => own,
-        false => most_urgent.cloned().or(own),
+    let story = if names_one_copy {
+        own
+    } else {
+        most_urgent.cloned().or(own)
     };
     Ok(story.map(|story| Story {
         copies,

@@ -316,9 +316,10 @@ impl Ending {
         let mut new = Vec::new();
         let rows = self.store.admin().candidates(&ids, to.borrowed()).await;
         for row in rows.context(DOING)? {
-            match row.is_waiting_there || since.is_some_and(|since| was_subscribed(&row, since)) {
-                true => had.push(row.id),
-                false => new.push(row.id),
+            if row.is_waiting_there || since.is_some_and(|since| was_subscribed(&row, since)) {
+                had.push(row.id)
+            } else {
+                new.push(row.id)
             }
         }
         Ok((had, new))

@@ -404,9 +404,10 @@ impl Claimer<'_> {
         let poll_interval = self.full_scan_in().min(run.setup.config.poll_interval);
         let wait = next.map_or(poll_interval, |next| next.min(poll_interval));
         let until = Instant::now() + self.cooldown.idle_wait(wait, Instant::now());
-        match self.is_held_back() {
-            false => run.activity.idle(Task::Claiming),
-            true => run.activity.busy(Task::Claiming),
+        if self.is_held_back() {
+            run.activity.busy(Task::Claiming)
+        } else {
+            run.activity.idle(Task::Claiming)
         }
         let held_back = &self.held_back;
         let woken = tokio::select! {

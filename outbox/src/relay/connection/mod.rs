@@ -432,9 +432,10 @@ impl Connection {
     /// Classifies the error of the last operation. If there is no usable session, the fault is always a connection fault: an
     /// error with which the server rejects a connection says nothing about the operation.
     pub(super) fn fault(&self, error: &Error) -> Fault {
-        match self.is_usable() {
-            true => fault(error),
-            false => Fault::Connection,
+        if self.is_usable() {
+            fault(error)
+        } else {
+            Fault::Connection
         }
     }
 

@@ -34,9 +34,10 @@ pub(in crate::relay) async fn until_stopped<T>(
         {
             return Poll::Ready(Some(done));
         }
-        match stopped.as_mut().poll(context).is_ready() && may_end() {
-            true => Poll::Ready(None),
-            false => Poll::Pending,
+        if stopped.as_mut().poll(context).is_ready() && may_end() {
+            Poll::Ready(None)
+        } else {
+            Poll::Pending
         }
     })
     .await

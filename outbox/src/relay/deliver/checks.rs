@@ -69,12 +69,13 @@ impl Leased {
             let only_key_waits = matches!(candidate.subject, Subject::Key(_))
                 && (row.attempts > 1 || step_back().has_failed(row.id))
                 && self.crashes == 0;
-            return Err(match only_key_waits {
-                true => Verdict::Postpone {
+            return Err(if only_key_waits {
+                Verdict::Postpone {
                     delay: FIRST_WAIT,
                     why: String::new(),
-                },
-                false => self.release(),
+                }
+            } else {
+                self.release()
             });
         }
         self.check_attempts()
@@ -128,12 +129,11 @@ impl Leased {
         let seal = setup.outbox.settings().seal.as_ref();
         self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
             let text = error.to_string();
-            match error.is_missing_key {
-                true => {
-                    let delay = served.availability.missing_key(admitted, self.row.id);
-                    deliveries.postponed(served, self, delay, setup.error_texts.of(&text))
-                }
-                false => self.undecodable(&Undecodable::plain(text)),
+            if error.is_missing_key {
+                let delay = served.availability.missing_key(admitted, self.row.id);
+                deliveries.postponed(served, self, delay, setup.error_texts.of(&text))
+            } else {
+                self.undecodable(&Undecodable::plain(text))
             }
         })?;
         self.was_sealed = true;

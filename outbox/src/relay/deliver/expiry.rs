@@ -47,11 +47,12 @@ impl Expiring {
         if Instant::now() < self.until {
             return None;
         }
-        Some(match self.expiry.expires.deletes {
-            true => Verdict::Delivered,
-            false => Verdict::Dead {
+        Some(if self.expiry.expires.deletes {
+            Verdict::Delivered
+        } else {
+            Verdict::Dead {
                 text: self.expiry.reason().into(),
-            },
+            }
         })
     }
 }

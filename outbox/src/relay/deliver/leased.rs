@@ -230,11 +230,13 @@ impl Leased {
 
     /// The verdict for a delivery that succeeds.
     pub(super) fn success(&self) -> Verdict {
-        match self.setup().config.keeps_delivered() {
+        if self.setup().config.keeps_delivered() {
             // The purge removes the contents of a retained row whose dedup window is still open.
-            true => Verdict::Kept,
-            false if self.row.has_dedup_window => Verdict::Remembered,
-            false => Verdict::Delivered,
+            Verdict::Kept
+        } else if self.row.has_dedup_window {
+            Verdict::Remembered
+        } else {
+            Verdict::Delivered
         }
     }
 

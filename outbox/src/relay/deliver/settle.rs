@@ -185,16 +185,16 @@ impl Settler<'_> {
         }
         let ids = self.queue.iter().take(most).map(|next| next.lease.message);
         // The ids are usually ascending, which rules out duplicates without a hash set.
-        let rows = match ids.clone().is_sorted_by(|one, next| one < next) {
-            true => most,
-            false => {
-                let mut seen = HashSet::with_capacity_and_hasher(most, RandomState::default());
-                ids.take_while(|id| seen.insert(*id)).count()
-            }
+        let rows = if ids.clone().is_sorted_by(|one, next| one < next) {
+            most
+        } else {
+            let mut seen = HashSet::with_capacity_and_hasher(most, RandomState::default());
+            ids.take_while(|id| seen.insert(*id)).count()
         };
-        match rows == self.queue.len() {
-            true => std::mem::replace(&mut self.queue, VecDeque::with_capacity(rows)).into(),
-            false => self.queue.drain(..rows).collect::<Vec<_>>(),
+        if rows == self.queue.len() {
+            std::mem::replace(&mut self.queue, VecDeque::with_capacity(rows)).into()
+        } else {
+            self.queue.drain(..rows).collect::<Vec<_>>()
         }
     }
 

@@ -185,9 +185,10 @@ impl Leased {
 
     /// The verdict for a payload that this build cannot read.
     pub(super) fn undecodable(&mut self, why: &Undecodable) -> Verdict {
-        let text = match self.was_sealed && why.detail.is_some() {
-            true => format!("{}; {SEALED_REASON}", why.text).into(),
-            false => self.error_text(&why.text, why.detail.as_deref()),
+        let text = if self.was_sealed && why.detail.is_some() {
+            format!("{}; {SEALED_REASON}", why.text).into()
+        } else {
+            self.error_text(&why.text, why.detail.as_deref())
         };
         self.counted(Verdict::Dead { text })
     }
@@ -199,12 +200,13 @@ impl Leased {
             .lease
             .deadline()
             .saturating_duration_since(Instant::now());
-        match self.row.attempts < self.retry().max_attempts || self.retry().max_attempts == 1 {
-            true => Verdict::Retry {
+        if self.row.attempts < self.retry().max_attempts || self.retry().max_attempts == 1 {
+            Verdict::Retry {
                 delay,
                 text: FailureText::from(INTERRUPTED.to_owned()).hung(self.hangs > 0),
-            },
-            false => self.uncounted(delay, INTERRUPTED.to_owned()),
+            }
+        } else {
+            self.uncounted(delay, INTERRUPTED.to_owned())
         }
     }
 

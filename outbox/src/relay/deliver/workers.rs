@@ -60,9 +60,10 @@ struct Queue<J> {
 impl<J> Queue<J> {
     /// Returns how many more worker tasks to spawn, and counts them as running.
     fn more_tasks(&mut self) -> usize {
-        let tasks = match self.are_tiny {
-            true => 1,
-            false => Handle::current().metrics().num_workers(),
+        let tasks = if self.are_tiny {
+            1
+        } else {
+            Handle::current().metrics().num_workers()
         };
         let more = tasks.saturating_sub(self.workers).min(self.jobs.len());
         self.workers += more;
@@ -166,9 +167,10 @@ impl<J: Job> Workers<J> {
     /// Doubles the number of workers if the jobs are slow. Returns whether any jobs still need watching.
     fn check_progress(self: &Arc<Self>) -> bool {
         let mut queue = locked(&self.queue);
-        let more = match queue.started < MIN_STARTS_PER_CHECK {
-            true => queue.jobs.len().min(queue.workers.max(1)),
-            false => 0,
+        let more = if queue.started < MIN_STARTS_PER_CHECK {
+            queue.jobs.len().min(queue.workers.max(1))
+        } else {
+            0
         };
         queue.workers += more;
         queue.started = 0;

@@ -330,9 +330,10 @@ impl Turns {
             if let Ok(done) = timeout(TICK, &mut wait).await {
                 return done;
             }
-            match run.admission.in_flight.is_empty() {
-                true => self.end(&run).await,
-                false => self.report(&run),
+            if run.admission.in_flight.is_empty() {
+                self.end(&run).await
+            } else {
+                self.report(&run)
             }
         }
         wait.await

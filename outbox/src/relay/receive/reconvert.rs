@@ -78,11 +78,10 @@ impl Writer<'_> {
 fn convert(converter: &Converter, dead: &DeadRecord, form: Form) -> Result<Conversion, String> {
     let queue = &dead.route.queue;
     let seal = converter.outbox.settings().seal.as_ref();
-    let payload = match dead.route.variant.sealed && seal::looks_sealed(&dead.payload) {
-        true => {
-            &seal::open(seal, &queue.topic, &dead.payload).map_err(|error| error.to_string())?
-        }
-        false => &dead.payload,
+    let payload = if dead.route.variant.sealed && seal::looks_sealed(&dead.payload) {
+        &seal::open(seal, &queue.topic, &dead.payload).map_err(|error| error.to_string())?
+    } else {
+        &dead.payload
     };
     let Some(record) = Record::from_payload(payload) else {
         return Ok(Conversion::Unchanged);

@@ -310,9 +310,12 @@ impl<'t> Writer<'t> {
             .filter(|_| is_from_broker && self.holder.is_some());
         let parts = items.iter().flat_map(|item| &item.record.checkpoint);
         let parts = BTreeMap::from_iter(parts.map(|(part, value)| (&**part, &**value)));
-        let position = |stored: Option<&str>| match parts.is_empty() {
-            true => last.and_then(|item| item.record.position.clone()),
-            false => Some(Checkpoint::merged(stored, &parts)),
+        let position = |stored: Option<&str>| {
+            if parts.is_empty() {
+                last.and_then(|item| item.record.position.clone())
+            } else {
+                Some(Checkpoint::merged(stored, &parts))
+            }
         };
         let batch = ReceivedBatch {
             source: name,

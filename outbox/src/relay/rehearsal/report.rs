@@ -112,11 +112,12 @@ struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .chars()
-            .try_for_each(|c| match outbox_text::needs_escape(c) {
-                true => write!(f, "{}", c.escape_default()),
-                false => f.write_char(c),
-            })
+        self.0.chars().try_for_each(|c| {
+            if outbox_text::needs_escape(c) {
+                write!(f, "{}", c.escape_default())
+            } else {
+                f.write_char(c)
+            }
+        })
     }
 }

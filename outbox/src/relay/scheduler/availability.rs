@@ -194,9 +194,10 @@ impl Availability {
             return None;
         }
         let outage = self.locked();
-        Some(match outage.may_open_round(outage.wait?, Instant::now()) {
-            true => 1 + outage.further_trials,
-            false => outage.spare_trials,
+        Some(if outage.may_open_round(outage.wait?, Instant::now()) {
+            1 + outage.further_trials
+        } else {
+            outage.spare_trials
         })
     }
 

@@ -189,9 +189,10 @@ impl Blame {
                     // Collect the evidence quickly, while the destination works.
                     record.failures = 1;
                 }
-                match (was_blamed || record.evidence.is_conclusive()) && !others_fail {
-                    true => Finding::Blamed,
-                    false => Finding::Doubtful(record.failures),
+                if (was_blamed || record.evidence.is_conclusive()) && !others_fail {
+                    Finding::Blamed
+                } else {
+                    Finding::Doubtful(record.failures)
                 }
             }
         };

@@ -133,10 +133,12 @@ impl HandlerLoad {
 
     /// How many rows may wait for a slot. If one is free, the claims are too small for the handler, so the number doubles.
     fn extra_rows(&self, has_free_slot: bool) -> usize {
-        match has_free_slot {
-            true => 2 * self.speed.rows,
-            false if self.speed.is_current => self.speed.rows,
-            false => 0,
+        if has_free_slot {
+            2 * self.speed.rows
+        } else if self.speed.is_current {
+            self.speed.rows
+        } else {
+            0
         }
     }
 }

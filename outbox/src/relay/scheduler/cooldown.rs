@@ -70,9 +70,10 @@ impl Cooldown {
 
     /// Records that a claim returned rows, and whether a publisher has sent a notification since the previous round.
     pub(crate) fn claimed(&mut self, now: Instant, is_notified: bool) {
-        self.distrust = match is_notified {
-            true => self.distrust.saturating_sub(1),
-            false => TRUSTED_AFTER,
+        self.distrust = if is_notified {
+            self.distrust.saturating_sub(1)
+        } else {
+            TRUSTED_AFTER
         };
         self.busy = self.just_claimed(now) && self.distrust > 0;
         self.claimed_at = Some(now);
@@ -111,9 +112,10 @@ impl Cooldown {
     /// Shortens an idle `wait` while the task is busy, because publishers are not asked to send notifications then.
     pub(crate) fn idle_wait(&self, wait: Duration, now: Instant) -> Duration {
         let polls = self.has_listener && self.max_delay.is_none();
-        match polls && self.busy && self.just_claimed(now) {
-            true => wait.min(self.length),
-            false => wait.min(self.longest_wait.unwrap_or(wait)),
+        if polls && self.busy && self.just_claimed(now) {
+            wait.min(self.length)
+        } else {
+            wait.min(self.longest_wait.unwrap_or(wait))
         }
     }
 

@@ -34,9 +34,10 @@ impl Evidence {
             .since
             .replace(answers)
             .filter(|before| answers.all > before.all)?;
-        let rate = match std::mem::take(&mut self.next_failed) {
-            true => 1.0,
-            false => (answers.failed - before.failed) as f64 / (answers.all - before.all) as f64,
+        let rate = if std::mem::take(&mut self.next_failed) {
+            1.0
+        } else {
+            (answers.failed - before.failed) as f64 / (answers.all - before.all) as f64
         };
         if self.comparisons == MOST_COMPARISONS {
             self.comparisons = MOST_COMPARISONS / 2;

@@ -63,9 +63,10 @@ pub(crate) fn lane_claim_size(claim: &LaneClaim) -> LaneLimits {
 
     // With equal parts, the lanes drift apart over a backlog, and each claim then touches more table pages. That is cheap only if the
     // claim does not update its rows.
-    let part = match rows >= SPARE * claim.lanes.len() && !claim.updates_rows {
-        true => rows / claim.lanes.len(),
-        false => (rows + rows / 4).div_ceil(claim.lanes.len()) + SPARE,
+    let part = if rows >= SPARE * claim.lanes.len() && !claim.updates_rows {
+        rows / claim.lanes.len()
+    } else {
+        (rows + rows / 4).div_ceil(claim.lanes.len()) + SPARE
     };
     let mut limits = LaneLimits {
         rows,

@@ -80,9 +80,10 @@ impl SpeedMeter {
 impl Speed {
     /// How many of the handler's rows the relay may hold, unless the application sets the prefetch.
     pub(crate) fn prefetch(self, least: usize) -> usize {
-        match self.is_current {
-            true => self.rows.min(MAX_PREFETCH).max(least),
-            false => least,
+        if self.is_current {
+            self.rows.min(MAX_PREFETCH).max(least)
+        } else {
+            least
         }
     }
 }

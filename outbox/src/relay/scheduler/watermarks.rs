@@ -108,9 +108,10 @@ impl Watermarks {
 
     /// The time until the next full scan, given that one is needed every `interval`.
     pub(crate) fn full_scan_in(&self, interval: Duration) -> Duration {
-        let interval = match self.reset_requested {
-            true => interval.min(MARGIN),
-            false => interval,
+        let interval = if self.reset_requested {
+            interval.min(MARGIN)
+        } else {
+            interval
         };
         let interval = interval.max(self.full_scan_took * REST);
         interval.saturating_sub(self.full_scan_at.elapsed())
@@ -154,9 +155,10 @@ impl Watermarks {
     /// continues where this one ended.
     pub(crate) fn claimed(&mut self, route: usize, rows: &[Claimed], more: bool) {
         if let Some(last) = rows.last() {
-            self.of[route].due = Some(match more {
-                true => last.due_at,
-                false => last.due_at.min(behind(last.claimed_at)),
+            self.of[route].due = Some(if more {
+                last.due_at
+            } else {
+                last.due_at.min(behind(last.claimed_at))
             });
         }
     }

@@ -115,9 +115,10 @@ impl Setup {
 
     /// The unordered routes from which the relay currently claims.
     pub(super) fn routes(&self) -> &[Route] {
-        match self.subscribed.with_others() {
-            true => &self.routes,
-            false => &self.routes[..self.routes.len() - self.subscribed.without_names()],
+        if self.subscribed.with_others() {
+            &self.routes
+        } else {
+            &self.routes[..self.routes.len() - self.subscribed.without_names()]
         }
     }
 

@@ -263,10 +263,11 @@ impl Served {
         let mut limiter = Arc::new(limiter);
         if policy.concurrency.is_some() || policy.rate.is_some() {
             let of_enum = shared.of_enums.entry(of_enum).or_insert(limiter);
-            limiter = match retry.is_ordered {
+            limiter = if retry.is_ordered {
                 // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
-                true => Arc::new(of_enum.sibling()),
-                false => Arc::clone(of_enum),
+                Arc::new(of_enum.sibling())
+            } else {
+                Arc::clone(of_enum)
             };
         }
         let availability = Arc::new(Availability::default());

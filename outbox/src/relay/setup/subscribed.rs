@@ -66,10 +66,10 @@ impl Subscribed {
         let mut unnamed = Vec::new();
         for served in served {
             let published = served.route.in_queue(Queue::published(served.topic));
-            match served.has_name() {
-                true if named.contains(&published) => {}
-                true => named.push(published),
-                false => unnamed.push(published),
+            if !served.has_name() {
+                unnamed.push(published);
+            } else if !named.contains(&published) {
+                named.push(published);
             }
         }
         let handlers = entries.iter().map(|entry| Handler {

@@ -63,9 +63,10 @@ fn replicas_hold_whole_lanes(fleet: &mut Fleet) {
         fleet.start();
         fleet.events(&DOOR, "key", millis(below(5_000)));
     }
-    match one_in(2) {
-        true => fleet.processes[0].run.context.stop.cancel(),
-        false => drop(fleet.processes.remove(0)),
+    if one_in(2) {
+        fleet.processes[0].run.context.stop.cancel()
+    } else {
+        drop(fleet.processes.remove(0))
     }
     fleet.events(&DOOR, "key", millis(15_000));
     fleet.within(millis(60_000), |it| {

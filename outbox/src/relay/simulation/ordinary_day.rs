@@ -112,9 +112,10 @@ impl Day {
         let publish = |key: String, kind| {
             fleet.publish(pick(self.topics), &key, kind, millis(pick(&[0, 5, 80])));
         };
-        let kind = match self.has_flaky_calls && one_in(20) {
-            true => Kind::FailsOnce,
-            false => Kind::Healthy,
+        let kind = if self.has_flaky_calls && one_in(20) {
+            Kind::FailsOnce
+        } else {
+            Kind::Healthy
         };
         publish(format!("key-{}", below(200)), kind);
         if let Some(duration) = self.slow_calls.filter(|_| one_in(50)) {
@@ -371,9 +372,10 @@ fn a_bad_message_moves_its_lane_at_most_five_times_after_its_tenth_attempt() {
         let bad = fleet.publish(ORDERED, "bad", Kind::Bad, Duration::ZERO);
         let moves = [10, 60].map(|attempts| {
             while locked(&fleet.checker).callers(bad).len() < attempts {
-                match has_traffic {
-                    true => trickle(&mut fleet, millis(1_000), Kind::Healthy),
-                    false => fleet.step(),
+                if has_traffic {
+                    trickle(&mut fleet, millis(1_000), Kind::Healthy)
+                } else {
+                    fleet.step()
                 }
                 assert!(fleet.now.since(DbTime::default()) < millis(600_000));
             }

@@ -325,12 +325,13 @@ impl Scenario {
             self.now,
         );
         let transaction = table.publish(topic.name, &key, number, topic.order.is_some());
-        match commits_late {
-            true => self.temporary.push((
+        if commits_late {
+            self.temporary.push((
                 self.now.plus(millis(below(3_000))),
                 Temporary::Transaction(transaction),
-            )),
-            false => table.commit(transaction),
+            ))
+        } else {
+            table.commit(transaction)
         }
     }
 

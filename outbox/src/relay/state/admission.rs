@@ -81,11 +81,12 @@ impl Admission {
                 && capacity.has_room(limiter.held(), self.slots.are_idle())
         };
         // Lanes check their rows and bytes themselves.
-        let limit = match is_ordered || has_room() {
-            true => served
+        let limit = if is_ordered || has_room() {
+            served
                 .claim_limit()
-                .min(self.peers.step_back(route).claim_limit(Instant::now())),
-            false => 0,
+                .min(self.peers.step_back(route).claim_limit(Instant::now()))
+        } else {
+            0
         };
         let waiting = limiter.waiting();
         // In a lane, rows also wait for their key, and those do not compete for a slot.

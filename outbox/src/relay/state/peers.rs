@@ -222,10 +222,10 @@ impl Peers {
                             .iter()
                             .find(|it| it.1 == served[*route].route.variant)
                     };
-                    let &(relay, _, report) = match own.retry.is_ordered {
-                        true => of_relay.first()?,
-                        false => find(&routes[0])
-                            .filter(|_| routes.iter().all(|it| find(it).is_some()))?,
+                    let &(relay, _, report) = if own.retry.is_ordered {
+                        of_relay.first()?
+                    } else {
+                        find(&routes[0]).filter(|_| routes.iter().all(|it| find(it).is_some()))?
                     };
                     let is_ordered = relay
                         .ordered

@@ -106,9 +106,10 @@ impl History {
         self.counting.spawn(async move {
             let counted = with_session!(connection, "counting the backlog", |session| async {
                 session.forget_traffic(minute_of(now)).await?;
-                match counts {
-                    true => session.record_backlog(now).await,
-                    false => Ok(()),
+                if counts {
+                    session.record_backlog(now).await
+                } else {
+                    Ok(())
                 }
             });
             log(&has_warned, counted);

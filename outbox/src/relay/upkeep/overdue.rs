@@ -121,9 +121,10 @@ impl Overdue {
     fn warn(&self, command: &str) {
         let Self { queue, option, .. } = self;
         // An invalid topic can contain any character, so it does not go into a command line.
-        let name = match queue.is_valid() {
-            true => queue.to_string(),
-            false => "TOPIC".to_owned(),
+        let name = if queue.is_valid() {
+            queue.to_string()
+        } else {
+            "TOPIC".to_owned()
         };
         let age = exactly(self.age);
         let selection = match *option {

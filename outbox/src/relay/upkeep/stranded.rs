@@ -123,9 +123,10 @@ async fn ordered_rows(run: &RunContext, connection: &mut Connection) -> Result<b
         "looking for undeliverable messages",
         |session| session.with_work(&table, &wanted)
     )?;
-    let stranded = match found.is_empty() {
-        true => Vec::new(),
-        false => unserved(connection, &queues).await?,
+    let stranded = if found.is_empty() {
+        Vec::new()
+    } else {
+        unserved(connection, &queues).await?
     };
     let mut has_moved_rows = false;
     for queue in queues {
@@ -136,13 +137,14 @@ async fn ordered_rows(run: &RunContext, connection: &mut Connection) -> Result<b
             is_stranded = moved.is_err();
             has_moved_rows |= moved.is_ok_and(|rows| rows > 0);
         }
-        let result = match is_stranded {
-            false => Ok(()),
-            true => Err(format!(
+        let result = if is_stranded {
+            Err(format!(
                 "the messages were published as ordered, but this relay's type for the topic is not `ordered`, and no other relay \
                  serves them; add `ordered` to the type, or run `{} unorder {queue}`",
                 setup.command()
-            )),
+            ))
+        } else {
+            Ok(())
         };
         if result.is_err() || !setup.health_state.is_well() {
             let operation = Operation::DeliveringInOrder(kept(&queue.to_string()));
@@ -173,9 +175,10 @@ async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error
                     Restored::Rows(_)
                 );
         }
-        let moved = match is_free {
-            true => session.gather(queue, CHUNK, &entry).await?,
-            false => 0,
+        let moved = if is_free {
+            session.gather(queue, CHUNK, &entry).await?
+        } else {
+            0
         };
         session.leave_lanes(holder, queue, &lanes).await?;
         Ok(moved)

@@ -109,9 +109,10 @@ impl NotifyLeader<'_> {
         cooldown: Duration,
     ) -> Result<Load, Error> {
         let was_crowded = cooldown >= LONGEST_COOLDOWN;
-        let enabled = match was_crowded {
-            false => gate.enable_within(PUBLISHERS_TIMEOUT),
-            true => gate.enable(),
+        let enabled = if was_crowded {
+            gate.enable()
+        } else {
+            gate.enable_within(PUBLISHERS_TIMEOUT)
         };
         if !self.answered(enabled).await? {
             self.answered(gate.notify_all()).await?;
@@ -129,10 +130,11 @@ impl NotifyLeader<'_> {
         }
         self.answered(gate.notify_all()).await?;
         let mut pinged_at = Instant::now();
-        match was_crowded {
+        if was_crowded {
             // Slow commits may have delayed the next notification, so the load has not necessarily dropped.
-            true => self.next(gate, &mut pinged_at).await?,
-            false => self.stay_on(gate, &mut pinged_at).await?,
+            self.next(gate, &mut pinged_at).await?
+        } else {
+            self.stay_on(gate, &mut pinged_at).await?
         }
         self.answered(gate.disable()).await?;
         Ok(Load::Risen)

@@ -195,9 +195,10 @@ impl ConstString {
         let advice = self
             .and("\nto have both called, name only the new one: ")
             .and_naming(first);
-        let advice = match first.is_forward() || second.is_forward() {
-            true => advice.and(" or ").and_naming(second),
-            false => advice,
+        let advice = if first.is_forward() || second.is_forward() {
+            advice.and(" or ").and_naming(second)
+        } else {
+            advice
         };
         advice.and(
             "\nleave a deployed one as it is, because with a new name it handles messages twice",
@@ -207,12 +208,12 @@ impl ConstString {
     /// Appends the syntax that sets the subscriber name of a handler or a forward. The placeholder is not a valid name, so that it does not
     /// compile if it is pasted.
     const fn and_naming(self, handler: HandlerInfo) -> Self {
-        match handler.is_forward() {
-            true => self
-                .and("`")
+        if handler.is_forward() {
+            self.and("`")
                 .and(handler.name)
-                .and("(subscriber = \"NAME\")`"),
-            false => self.and("`#[outbox::handler(subscriber = \"NAME\")]`"),
+                .and("(subscriber = \"NAME\")`")
+        } else {
+            self.and("`#[outbox::handler(subscriber = \"NAME\")]`")
         }
     }
 

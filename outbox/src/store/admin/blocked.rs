@@ -104,9 +104,10 @@ impl Admin {
         let mut db = self.executor(Access::Read).await?;
         let found = Box::pin(async {
             let others = db.part().group_queues(queue).await?;
-            match others.is_empty() {
-                true => Ok(Vec::new()),
-                false => db.earlier(&others, keys, until).await,
+            if others.is_empty() {
+                Ok(Vec::new())
+            } else {
+                db.earlier(&others, keys, until).await
             }
         })
         .await;

@@ -34,9 +34,10 @@ const CANDIDATES: u32 = 200;
 impl Admin {
     /// Lists dead letters, newest first.
     pub(crate) async fn dead_letters(&self, page: &Page) -> Result<Vec<DeadLetter>, sqlx::Error> {
-        let batch = match page.filter.is_by_reason() {
-            true => CANDIDATES,
-            false => page.limit,
+        let batch = if page.filter.is_by_reason() {
+            CANDIDATES
+        } else {
+            page.limit
         };
         let mut letters = Vec::new();
         let mut cursor = page.after;
@@ -285,9 +286,10 @@ impl Admin {
         chunk: Chunk,
         entry: &Entry,
     ) -> Result<ChunkResult, sqlx::Error> {
-        let batch = match filter.is_by_reason() {
-            true => u64::from(CANDIDATES),
-            false => chunk.limit,
+        let batch = if filter.is_by_reason() {
+            u64::from(CANDIDATES)
+        } else {
+            chunk.limit
         };
         // Only the matches are locked. Another sweep would skip any further row that this one has locked, and leave it behind.
         let search = self.search_dead(filter).await?;

@@ -153,9 +153,10 @@ impl<'c> Executor<'c> {
         #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
         macro_rules! finish {
             ($tx:expr) => {
-                match commit {
-                    true => $tx.commit().await,
-                    false => $tx.rollback().await,
+                if commit {
+                    $tx.commit().await
+                } else {
+                    $tx.rollback().await
                 }
             };
         }

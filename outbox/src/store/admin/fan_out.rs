@@ -149,9 +149,10 @@ impl Executor<'_> {
         let mut blocked = BTreeMap::<LaneKey, Vec<Uuid>>::new();
         for (message, key) in rows {
             let key = LaneKey::of(key.as_deref());
-            match fan_out.blocked.contains(&key) {
-                true => blocked.entry(key).or_default().push(message.0),
-                false => fresh.push(message),
+            if fan_out.blocked.contains(&key) {
+                blocked.entry(key).or_default().push(message.0)
+            } else {
+                fresh.push(message)
             }
         }
         let mut messages = 0;

@@ -144,9 +144,10 @@ impl Executor<'_> {
             })
         });
         let places = Json::from_iter(places).to_string();
-        let listed = match is_mysql {
-            true => self.variants_in(&places).await?,
-            false => json!(keys),
+        let listed = if is_mysql {
+            self.variants_in(&places).await?
+        } else {
+            json!(keys)
         };
         let earlier = SQL.statement("earlier").bind(&*places);
         let rows = self

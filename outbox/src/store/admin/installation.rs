@@ -40,13 +40,14 @@ impl Admin {
         };
         let missing =
             format!("the outbox's tables are missing: there is no outbox named `{table}`");
-        Error::not_installed(match others.is_empty() {
-            true => format!("{missing}; to create it, run `outbox::migrate(&pool)`"),
-            false => format!(
+        Error::not_installed(if others.is_empty() {
+            format!("{missing}; to create it, run `outbox::migrate(&pool)`")
+        } else {
+            format!(
                 "{missing}, but there is {}; to use that, give its name to `OutboxBuilder::table`, and call `set_default` on the \
                  outbox at the start of `main`; only for a further outbox, run `outbox::migrate(&pool)`",
                 some_of(&others)
-            ),
+            )
         })
     }
 
@@ -176,9 +177,10 @@ fn repair(table: &Table, dialect: Dialect, parts: &[String]) -> Vec<String> {
     let is_postgres = dialect == Dialect::Postgres;
     // `pg_dump --table` omits all functions, and its restore then fails to create the triggers.
     let lacks_functions = is_postgres && lacks(&format!("{}_queue_hash", table.name()));
-    let on_messages = match is_postgres {
-        true => table.render(r#" ON "public"."outbox" "#, "public"),
-        false => table.render(r#" ON "outbox" "#, "main"),
+    let on_messages = if is_postgres {
+        table.render(r#" ON "public"."outbox" "#, "public")
+    } else {
+        table.render(r#" ON "outbox" "#, "main")
     };
     let mut repair = Vec::new();
     for statement in statements(&install).iter().map(|it| on_one_line(it)) {
@@ -220,9 +222,10 @@ fn statements(script: &str) -> Vec<String> {
         let last = statements.len() - 1;
         let is_complete = statements[last].trim_end().ends_with(';')
             && statements[last].matches("$$").count().is_multiple_of(2);
-        match is_complete && line.starts_with(char::is_uppercase) {
-            true => statements.push(format!("{line}\n")),
-            false => statements[last] += &format!("{line}\n"),
+        if is_complete && line.starts_with(char::is_uppercase) {
+            statements.push(format!("{line}\n"))
+        } else {
+            statements[last] += &format!("{line}\n")
         }
     }
     statements

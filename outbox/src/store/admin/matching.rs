@@ -94,9 +94,10 @@ impl Admin {
                 break;
             }
         }
-        let rows = match start.is_some() && last == start {
-            true => WINDOW_ROWS,
-            false => one(self.read(down_to("count", last)).await?)?.rows(0)?,
+        let rows = if start.is_some() && last == start {
+            WINDOW_ROWS
+        } else {
+            one(self.read(down_to("count", last)).await?)?.rows(0)?
         };
         Ok(Matches { found, rows, last })
     }

@@ -150,9 +150,10 @@ impl Known {
                         .is_some_and(|hash| hash & ERASED_KEY == bucket),
                     (None, None) => true,
                 };
-                match is_same && !differs(self.topic_hash, topic_hash) {
-                    true => Novelty::Repeat,
-                    false => Novelty::Conflict,
+                if is_same && !differs(self.topic_hash, topic_hash) {
+                    Novelty::Repeat
+                } else {
+                    Novelty::Conflict
                 }
             }
             Identity::Position { written_at_ms } => match (self.written_at_ms, self.received_at) {
@@ -265,13 +266,14 @@ impl Executor<'_> {
             novelties.push(match row.source_id.as_deref() {
                 Some(id) if row.earlier_id != row.source_id => {
                     let of_event = row.event_id.as_deref().and_then(|id| by_id.get_mut(id));
-                    match of_event
+                    if of_event
                         .into_iter()
                         .flatten()
                         .any(|known| known.compare(row, seal) == Novelty::Repeat)
                     {
-                        true => Novelty::Repeat,
-                        false => judge(id, row, by_id.entry(id).or_default(), seal),
+                        Novelty::Repeat
+                    } else {
+                        judge(id, row, by_id.entry(id).or_default(), seal)
                     }
                 }
                 _ => Novelty::New,

@@ -113,9 +113,10 @@ impl Executor<'_> {
             let is_sealed = row.flag(2)?;
             let is_marked = row.flag(4)?;
             // An operator has no key to look into a sealed payload.
-            let holds_record = match is_sealed {
-                true => is_marked || topic == UNROUTED || row.text(5)?.contains(UNREADABLE),
-                false => is_record(&row.text(3)?),
+            let holds_record = if is_sealed {
+                is_marked || topic == UNROUTED || row.text(5)?.contains(UNREADABLE)
+            } else {
+                is_record(&row.text(3)?)
             };
             if holds_record {
                 records.push(row.id(0)?);

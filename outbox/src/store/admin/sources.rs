@@ -243,9 +243,10 @@ impl dyn Session + '_ {
             }
         }
         for (rows, is_stopped) in lanes.into_values() {
-            match is_stopped {
-                true => backlog.stuck += rows,
-                false => backlog.waiting += rows,
+            if is_stopped {
+                backlog.stuck += rows
+            } else {
+                backlog.waiting += rows
             }
         }
         Ok(backlog)

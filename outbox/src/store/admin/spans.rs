@@ -157,9 +157,10 @@ impl Executor<'_> {
             let mut first = None;
             let mut last = None;
             for row in self.rows(ends.bind(ahead)).await? {
-                match row.flag(7)? {
-                    false => first = Some(row.route(0)?),
-                    true => last = Some(row.route(0)?),
+                if row.flag(7)? {
+                    last = Some(row.route(0)?)
+                } else {
+                    first = Some(row.route(0)?)
                 }
             }
             if first == last {

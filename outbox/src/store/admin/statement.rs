@@ -31,9 +31,10 @@ macro_rules! sql_file {
         }
     };
     ($database:literal, $name:literal) => {
-        match cfg!(feature = $database) {
-            true => include_str!(concat!("../", $database, "/sql/", $name, ".sql")),
-            false => "",
+        if cfg!(feature = $database) {
+            include_str!(concat!("../", $database, "/sql/", $name, ".sql"))
+        } else {
+            ""
         }
     };
 }

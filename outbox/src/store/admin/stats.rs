@@ -97,9 +97,10 @@ impl Admin {
                     .map(|row| Ok((row.route(0)?, row, 7)))
                     .collect();
             }
-            let mut spans: Vec<_> = match candidates.len() <= FEW_ROUTES {
-                true => candidates.iter().cloned().map(Span::Single).collect(),
-                false => db.spans(topic).await?,
+            let mut spans: Vec<_> = if candidates.len() <= FEW_ROUTES {
+                candidates.iter().cloned().map(Span::Single).collect()
+            } else {
+                db.spans(topic).await?
             };
             spans.retain(|span| span.routes().iter().any(|route| candidates.contains(route)));
             db.over_spans(&spans, SQL, ["failing", "failing_in_span"], &values)

@@ -44,9 +44,10 @@ pub(crate) async fn amend(
         return Ok(Amended::Ordered);
     }
     if let Some(refusal) = refusal(&rows, is_whole) {
-        return Ok(match amending.cancel_copies(false).await? {
-            true => Amended::Partly,
-            false => refusal,
+        return Ok(if amending.cancel_copies(false).await? {
+            Amended::Partly
+        } else {
+            refusal
         });
     }
     let is_other = |copy: &Locked| rows.iter().all(|row| row.id != copy.id);

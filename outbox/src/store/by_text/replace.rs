@@ -114,9 +114,10 @@ pub(crate) async fn replace(
     }
     let changed = on.ask(REPLACING, statements.replace.of(dialect), &asked);
     // MySQL returns no rows, and its triggers cannot skip a row.
-    match changed.await?.is_empty() && dialect != Dialect::Mysql {
-        true => Err(Error::new(Kind::Skipped)),
-        false => Ok(()),
+    if changed.await?.is_empty() && dialect != Dialect::Mysql {
+        Err(Error::new(Kind::Skipped))
+    } else {
+        Ok(())
     }
 }
 

@@ -132,13 +132,14 @@ impl Table {
             {
                 continue;
             }
-            let is_skipped = |row: &Row| match is_simple {
-                true => {
+            let is_skipped = |row: &Row| {
+                if is_simple {
                     !row.is_unwritten()
                         || Some(row.due_at) < scan.watermark
                         || claim.in_flight.from_watermarks.contains(&row.id)
+                } else {
+                    row.is_unwritten() && claim.in_flight.rows.contains(&row.id)
                 }
-                false => row.is_unwritten() && claim.in_flight.rows.contains(&row.id),
             };
             let rows = rows.filter(|row| row.is_waiting() && !is_skipped(row));
             found.extend(
@@ -213,9 +214,12 @@ impl Table {
         if rows.iter().any(|row| row.is_locked) {
             return Restored::Wait(Duration::from_millis(500));
         }
-        let leases = rows.iter().filter_map(|row| match row.is_unwritten() {
-            true => (lane.token != by.before).then_some(lane.leased_until),
-            false => Some(row.leased_until),
+        let leases = rows.iter().filter_map(|row| {
+            if row.is_unwritten() {
+                (lane.token != by.before).then_some(lane.leased_until)
+            } else {
+                Some(row.leased_until)
+            }
         });
         if let Some(until) = leases.max().filter(|until| *until > self.now) {
             return Restored::Wait(until.since(self.now));

@@ -71,9 +71,10 @@ impl MemoryStore {
     async fn transmit(&self) -> Result<(), sqlx::Error> {
         let (delay, is_lost) = (self.network)();
         sleep(delay).await;
-        match is_lost {
-            true => Err(sqlx::Error::Io(io::ErrorKind::ConnectionReset.into())),
-            false => Ok(()),
+        if is_lost {
+            Err(sqlx::Error::Io(io::ErrorKind::ConnectionReset.into()))
+        } else {
+            Ok(())
         }
     }
 }

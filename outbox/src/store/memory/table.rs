@@ -314,9 +314,10 @@ impl Table {
     }
 
     pub(super) fn claimable(&self, claim: &Claim) -> Vec<Uuid> {
-        match self.has_subscribers(claim.route.queue) {
-            true => Vec::new(),
-            false => self.due(claim.route, claim.watermark, claim.limit),
+        if self.has_subscribers(claim.route.queue) {
+            Vec::new()
+        } else {
+            self.due(claim.route, claim.watermark, claim.limit)
         }
     }
 

@@ -80,11 +80,12 @@ impl Connected {
         let outbox = self.outbox.clone();
         let statements = &outbox.mysql().claim;
         let Queue { topic, subscriber } = claim.route.queue;
-        let due = match claim.is_unprobed {
-            true => (0..4).fold(super::query(&statements.unprobed), |query, _| {
+        let due = if claim.is_unprobed {
+            (0..4).fold(super::query(&statements.unprobed), |query, _| {
                 query.bind(topic).bind(subscriber)
-            }),
-            false => super::query(&statements.due).bind(topic).bind(subscriber),
+            })
+        } else {
+            super::query(&statements.due).bind(topic).bind(subscriber)
         };
         let due = due
             .bind_route(&claim.route)

@@ -38,9 +38,10 @@ impl Networked for sqlx::MySql {
         if let Some(password) = &credentials.password {
             options = options.password(password);
         }
-        match credentials.is_cleartext {
-            true => options.enable_cleartext_plugin(true),
-            false => options,
+        if credentials.is_cleartext {
+            options.enable_cleartext_plugin(true)
+        } else {
+            options
         }
     }
 

@@ -156,8 +156,9 @@ pub(super) async fn role(connection: &mut MySqlConnection) -> Result<String, sql
 
 /// Quotes a user or a host. The meaning of a backslash in single quotes depends on the SQL mode, so such names get backticks.
 pub(super) fn quoted(name: &str) -> String {
-    match name.contains(['\'', '\\']) {
-        true => format!("`{}`", name.replace('`', "``")),
-        false => format!("'{name}'"),
+    if name.contains(['\'', '\\']) {
+        format!("`{}`", name.replace('`', "``"))
+    } else {
+        format!("'{name}'")
     }
 }

@@ -91,9 +91,10 @@ const NTH: &str = "(UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND)";
 
 pub(super) fn plain_sql(outbox: &Prepared) -> String {
     let settings = outbox.settings();
-    let insert = match settings.captured {
-        true => PLAIN_CAPTURED,
-        false => PLAIN,
+    let insert = if settings.captured {
+        PLAIN_CAPTURED
+    } else {
+        PLAIN
     };
     super::rendered(&settings.table, insert)
 }

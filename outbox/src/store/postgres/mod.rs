@@ -194,9 +194,10 @@ impl Store for Postgres {
     fn plain_sql(&self) -> String {
         let settings = self.outbox.settings();
         let statements = publish::plain_sql(&self.outbox);
-        match settings.wake && !settings.captured {
-            true => statements + &migrate::publish_function(&settings.table),
-            false => statements,
+        if settings.wake && !settings.captured {
+            statements + &migrate::publish_function(&settings.table)
+        } else {
+            statements
         }
     }
 

@@ -136,9 +136,10 @@ impl Listener for SessionListener {
     }
 
     async fn ping(&mut self, may_lead: bool) -> Result<Pong, Error> {
-        let leads = match may_lead && !self.is_leader {
-            true => format!("pg_try_advisory_lock({})", self.signals.leader()),
-            false => self.is_leader.to_string(),
+        let leads = if may_lead && !self.is_leader {
+            format!("pg_try_advisory_lock({})", self.signals.leader())
+        } else {
+            self.is_leader.to_string()
         };
         let (is_leader, is_queue_filling) =
             sqlx::query_as(AssertSqlSafe(format!("SELECT {leads}, {QUEUE_IS_FILLING}")))

@@ -13,11 +13,12 @@ pub(super) async fn check(store: &Postgres) -> Result<(), Error> {
     let table = table.render(r#""public"."outbox""#, DEFAULT_SCHEMA);
     let query = sqlx::query(IS_DIVIDED).bind(table.clone());
     let found = store.read(query).await.context("checking for partitions")?;
-    match found.is_empty() {
-        true => Ok(()),
-        false => Err(Error::config(format!(
+    if found.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::config(format!(
             "the table {table} is partitioned or has child tables, which a relay cannot deliver from safely; move its rows into \
              one ordinary table, or use a separate outbox for each part"
-        ))),
+        )))
     }
 }

@@ -106,13 +106,14 @@ pub(super) async fn check_inbox(store: &Postgres) -> Result<(), Error> {
     // A purge also needs the privileges for the maintenance lock.
     let for_the_lock = missing(store, Uses::PURGES).await?;
     grants.extend(for_the_lock.map(|lacking| lacking.grants));
-    match grants.is_empty() {
-        true => Ok(()),
-        false => Err(Error::config(format!(
+    if grants.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::config(format!(
             "the relay's role `{}` lacks the privileges to purge the inbox, so the inbox will keep growing; \
              have the owner of the tables run: {}",
             login.name,
             grants.join(" ")
-        ))),
+        )))
     }
 }

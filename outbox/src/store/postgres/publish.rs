@@ -90,14 +90,16 @@ impl Statements {
 
 pub(super) fn plain_sql(outbox: &Prepared) -> String {
     let table = &outbox.settings().table;
-    let insert = match outbox.settings().captured {
-        true => PLAIN_CAPTURED,
-        false => PLAIN,
+    let insert = if outbox.settings().captured {
+        PLAIN_CAPTURED
+    } else {
+        PLAIN
     };
     let insert = table.render(insert, super::DEFAULT_SCHEMA);
-    match outbox.settings().wake {
-        true => format!("{insert}{}", Signals::of(table).plain_sql()),
-        false => insert,
+    if outbox.settings().wake {
+        format!("{insert}{}", Signals::of(table).plain_sql())
+    } else {
+        insert
     }
 }
 
@@ -195,9 +197,12 @@ impl Writer for Inserts<'_> {
         let has_period = chunk.iter().any(|row| row.has_period());
         let mut query = match chunk {
             [row] => self.query(
-                |sql| match has_period {
-                    true => &sql.one_with_period,
-                    false => &sql.one,
+                |sql| {
+                    if has_period {
+                        &sql.one_with_period
+                    } else {
+                        &sql.one
+                    }
                 },
                 chunk,
                 |query| {
@@ -207,9 +212,12 @@ impl Writer for Inserts<'_> {
                 },
             ),
             rows => self.query(
-                |sql| match has_period {
-                    true => &sql.many_with_periods,
-                    false => &sql.many,
+                |sql| {
+                    if has_period {
+                        &sql.many_with_periods
+                    } else {
+                        &sql.many
+                    }
                 },
                 rows,
                 |query| {

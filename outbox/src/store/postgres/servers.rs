@@ -68,9 +68,10 @@ impl Chosen {
 
     /// Fails if another server has been chosen since, so that a relay does not claim on one server and settle on another.
     pub(super) fn check(&self) -> Result<(), sqlx::Error> {
-        match self.servers.current() == Some(self.server) {
-            true => Ok(()),
-            false => Err(io::Error::other("another server has become the primary").into()),
+        if self.servers.current() == Some(self.server) {
+            Ok(())
+        } else {
+            Err(io::Error::other("another server has become the primary").into())
         }
     }
 }

@@ -75,17 +75,19 @@ impl Notifying {
     }
 
     pub(super) fn of(&self, outbox: &Prepared) -> &Arc<str> {
-        match outbox.settings().wake {
-            true => &self.notifying,
-            false => &self.silent,
+        if outbox.settings().wake {
+            &self.notifying
+        } else {
+            &self.silent
         }
     }
 
     /// Binds the last parameter of a statement that inserts these rows, if the statement has one for their announcement.
     pub(super) fn announce(&self, outbox: &Prepared, query: Query, rows: &[&Envelope]) -> Query {
-        match self.has_payload && outbox.settings().wake {
-            true => query.bind(Announcement::payload(rows)),
-            false => query,
+        if self.has_payload && outbox.settings().wake {
+            query.bind(Announcement::payload(rows))
+        } else {
+            query
         }
     }
 }

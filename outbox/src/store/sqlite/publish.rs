@@ -73,9 +73,10 @@ impl Statements {
 
 pub(super) fn plain_sql(outbox: &Prepared) -> String {
     let settings = outbox.settings();
-    let insert = match settings.captured {
-        true => expand(PLAIN_CAPTURED, Dialect::Sqlite),
-        false => PLAIN.to_owned(),
+    let insert = if settings.captured {
+        expand(PLAIN_CAPTURED, Dialect::Sqlite)
+    } else {
+        PLAIN.to_owned()
     };
     settings.table.render(&insert, super::DEFAULT_SCHEMA)
 }
@@ -183,9 +184,10 @@ impl Writer for Inserts<'_> {
 
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let statements = &self.outbox.sqlite().publish;
-        let query = match chunk.iter().any(|row| row.has_own_id || row.has_period()) {
-            true => Self::bound(&statements.unless_copied, chunk),
-            false => Self::bound(&statements.returning, chunk),
+        let query = if chunk.iter().any(|row| row.has_own_id || row.has_period()) {
+            Self::bound(&statements.unless_copied, chunk)
+        } else {
+            Self::bound(&statements.returning, chunk)
         };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());

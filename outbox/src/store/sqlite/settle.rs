@@ -206,12 +206,12 @@ fn grouped(mut rows: Vec<(RowChange<'_>, Value)>) -> Vec<(RowChange<'_>, Vec<Val
             let is_near = |(own, longer): (Duration, Duration)| {
                 longer.saturating_sub(own) <= own / 8 && own <= longer
             };
-            let due_in = match !change.is_postponed
-                && change.due_in.zip(group.due_in).is_some_and(is_near)
-            {
-                true => group.due_in,
-                false => change.due_in,
-            };
+            let due_in =
+                if !change.is_postponed && change.due_in.zip(group.due_in).is_some_and(is_near) {
+                    group.due_in
+                } else {
+                    change.due_in
+                };
             *group == RowChange { due_in, ..change }
         };
         match groups.last_mut() {

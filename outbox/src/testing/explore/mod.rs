@@ -114,12 +114,13 @@ impl<O: PartialEq + Debug> Observed<O> {
     }
 
     fn check_stable(&self, again: &Self) -> Result<(), ExploreError> {
-        match self.equals(again) {
-            true => Ok(()),
-            false => Err(ExploreError::Unstable {
+        if self.equals(again) {
+            Ok(())
+        } else {
+            Err(ExploreError::Unstable {
                 first: self.text(),
                 second: again.text(),
-            }),
+            })
         }
     }
 

@@ -79,10 +79,12 @@ impl Difference {
                 .find(|step| step.label == plain.label)
                 .unwrap_or(plain)
         });
-        let change = match schedule.repeats {
-            true if first.label == until.label => format!("{first} is delivered twice"),
-            true => format!("{first} is delivered again after {until}"),
-            false => format!("{until} overtakes {first}"),
+        let change = if !schedule.repeats {
+            format!("{until} overtakes {first}")
+        } else if first.label == until.label {
+            format!("{first} is delivered twice")
+        } else {
+            format!("{first} is delivered again after {until}")
         };
         let mut lines: Vec<_> = trace.steps.iter().map(line).collect();
         lines.dedup();

@@ -64,9 +64,10 @@ macro_rules! in_rusqlite {
         tx.execute(PAY, []).expect("pays");
         let $tx = &mut tx;
         let done = $work;
-        match $commit {
-            true => tx.commit().expect("commits"),
-            false => tx.rollback().expect("rolls back"),
+        if $commit {
+            tx.commit().expect("commits")
+        } else {
+            tx.rollback().expect("rolls back")
         }
         done
     }};

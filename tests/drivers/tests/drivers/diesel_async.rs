@@ -79,13 +79,12 @@ async fn a_publish_after_a_cancelled_transaction_is_refused() {
             Ok::<_, Refused>(())
         };
         let transaction = async {
-            match is_in_commit {
-                true => connection.transaction(work).await,
-                false => {
-                    DieselGuard::new(&mut connection)
-                        .transaction(async |tx| work(tx).await)
-                        .await
-                }
+            if is_in_commit {
+                connection.transaction(work).await
+            } else {
+                DieselGuard::new(&mut connection)
+                    .transaction(async |tx| work(tx).await)
+                    .await
             }
         };
         tokio::select! {

@@ -66,9 +66,10 @@ async fn a_connection_publishes_only_inside_a_transaction() {
             .await
             .expect("publishes");
         let UnitOfWork { tx } = { work };
-        match commits {
-            true => tx.commit().await.expect("commits"),
-            false => drop(tx),
+        if commits {
+            tx.commit().await.expect("commits")
+        } else {
+            drop(tx)
         }
         assert!(
             save(&mut connection)

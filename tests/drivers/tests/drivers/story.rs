@@ -205,9 +205,10 @@ macro_rules! ended {
     ($open:ident, $commit:literal, |$tx:ident| $work:block) => {{
         let $tx = &mut $open;
         let done = $work;
-        match $commit {
-            true => $open.commit().await.expect("commits"),
-            false => $open.rollback().await.expect("rolls back"),
+        if $commit {
+            $open.commit().await.expect("commits")
+        } else {
+            $open.rollback().await.expect("rolls back")
         }
         done
     }};

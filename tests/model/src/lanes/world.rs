@@ -273,9 +273,10 @@ impl World {
                 let unpublished = |row: &&mut Row| row.state == State::Unpublished;
                 let next = self.rows.iter_mut().find(unpublished);
                 next.is_some_and(|row| {
-                    row.state = match self.is_postgres {
-                        true => State::Unwritten { listed: false },
-                        false => State::Pending,
+                    row.state = if self.is_postgres {
+                        State::Unwritten { listed: false }
+                    } else {
+                        State::Pending
                     };
                     true
                 })

@@ -69,14 +69,15 @@ impl Build {
             values,
             version: M::VERSION,
             decode: |version, payload| {
-                match version == M::VERSION {
-                    true => serde_json::from_str::<M>(payload)
+                if version == M::VERSION {
+                    serde_json::from_str::<M>(payload)
                         .map_err(|error| error.to_string())
                         .and_then(|value| match M::validate(&value) {
                             Ok(()) => Ok(value),
                             Err(invalid) => Err(invalid.to_string()),
-                        }),
-                    false => M::from_earlier(version, payload).map_err(|error| error.to_string()),
+                        })
+                } else {
+                    M::from_earlier(version, payload).map_err(|error| error.to_string())
                 }
                 .map(|value| facts(&value))
             },

@@ -492,9 +492,10 @@ impl Fill {
 
 impl Skip {
     pub(crate) fn random(random: &mut Random) -> Self {
-        match random.one_in(2) {
-            true => Self::IfEmpty,
-            false => random.pick(&[Self::Always, Self::Serializing, Self::Deserializing]),
+        if random.one_in(2) {
+            Self::IfEmpty
+        } else {
+            random.pick(&[Self::Always, Self::Serializing, Self::Deserializing])
         }
     }
 }

@@ -140,10 +140,12 @@ fn variant(variant: &Variant) -> String {
 
 fn content(variant: &Variant) -> String {
     let fields = Vec::from_iter(variant.fields.iter().map(field)).join(", ");
-    match variant.is_struct() {
-        true => format!(" {{ {fields} }}"),
-        false if variant.is_unit => String::new(),
-        false => format!("({fields})"),
+    if variant.is_struct() {
+        format!(" {{ {fields} }}")
+    } else if variant.is_unit {
+        String::new()
+    } else {
+        format!("({fields})")
     }
 }
 
@@ -240,9 +242,10 @@ fn observed(ty: &Type, at: usize) -> String {
                 _ => format!("{member}: Observed::make(random), "),
             };
             patterns += &format!("{member}: f{id}, ");
-            calls += &match field.is_flattened && !matches!(field.ty, Ty::Map(..)) {
-                true => format!("facts.flattened(&path, f{id}); "),
-                false => format!("facts.field(&path, {id}, f{id}); "),
+            calls += &if field.is_flattened && !matches!(field.ty, Ty::Map(..)) {
+                format!("facts.flattened(&path, f{id}); ")
+            } else {
+                format!("facts.field(&path, {id}, f{id}); ")
             };
         }
         if !matches!(variant.skip, Some(Skip::Always | Skip::Serializing)) {

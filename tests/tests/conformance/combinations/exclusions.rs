@@ -56,9 +56,10 @@ async fn publish(db: &Db, options: [&str; 2]) -> Result<(), Error> {
     }
     let mut tx = db.begin().await;
     let result = async {
-        let id = match has("`replace`") {
-            true => publication.replace("one", &mut tx).await?.id(),
-            false => publication.publish(&mut tx).await?.id,
+        let id = if has("`replace`") {
+            publication.replace("one", &mut tx).await?.id()
+        } else {
+            publication.publish(&mut tx).await?.id
         };
         if has("`reschedule`") {
             outbox.reschedule(id, secs(60), &mut tx).await?;

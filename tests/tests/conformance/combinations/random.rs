@@ -69,9 +69,10 @@ impl<'d> Service<'d> {
         let (readers, router) = SERVICES[rng.index(SERVICES.len())];
         let keeps_delivered = rng.one_in(3);
         println!("readers: {readers:?}, keeps delivered messages: {keeps_delivered}");
-        let retention = match keeps_delivered {
-            true => Retention::new().delivered(minutes(1_000_000)),
-            false => Retention::new(),
+        let retention = if keeps_delivered {
+            Retention::new().delivered(minutes(1_000_000))
+        } else {
+            Retention::new()
         };
         let (sealing, handlers) = (Keys::named("2026").outbox(db), Handlers::default());
         let kit =

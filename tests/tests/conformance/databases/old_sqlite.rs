@@ -256,12 +256,11 @@ async fn a_file_is_migrated_while_other_connections_use_it(db: Db) {
         assert_eq!(published.expect("publishes").len(), 1);
         let claim = sqlx::query(CLAIM).bind("token").bind(TASK);
         let claim = claim.fetch_all(&mut *released).await;
-        match may_claim {
-            true => assert_eq!(claim.expect("claims").len(), 1),
-            false => {
-                let error = claim.expect_err("the migration stops older relays");
-                assert!(error.to_string().contains("token"), "{error}");
-            }
+        if may_claim {
+            assert_eq!(claim.expect("claims").len(), 1)
+        } else {
+            let error = claim.expect_err("the migration stops older relays");
+            assert!(error.to_string().contains("token"), "{error}");
         }
     };
     work(true).await;

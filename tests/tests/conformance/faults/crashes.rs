@@ -404,9 +404,10 @@ async fn other_topics_deliver_between_the_crashes_of_a_poison_message(db: Db) {
     insert_expired(&db, POISON).await;
     for serves_ordered_tasks in [false, true] {
         let (name, number) = ("good".to_owned(), 0);
-        match serves_ordered_tasks {
-            false => db.publish_all(&vec![OtherTask { name, number }; 5]).await,
-            true => db.publish_all(&vec![OrderedTask { name, number }; 5]).await,
+        if serves_ordered_tasks {
+            db.publish_all(&vec![OrderedTask { name, number }; 5]).await
+        } else {
+            db.publish_all(&vec![OtherTask { name, number }; 5]).await
         };
         let settings = Settings {
             serves_ordered_tasks,

@@ -48,9 +48,10 @@ on_every_database! {
 
 /// A relay with default settings, a listener where there are any, and only the documented grants.
 async fn start(db: &Db, recorder: &Recorder) -> RelayHandle {
-    let db = match matches!(db, Db::Sqlite(_)) || db.pooled() {
-        true => db.clone(),
-        false => TestRole::granted(db, &[Role::Relay]).await.db,
+    let db = if matches!(db, Db::Sqlite(_)) || db.pooled() {
+        db.clone()
+    } else {
+        TestRole::granted(db, &[Role::Relay]).await.db
     };
     let mut builder = each!(db, pool => Relay::builder("lab", pool, &MIXED))
         .outbox(&db.outbox())
@@ -200,9 +201,10 @@ async fn sound_replicas_that_commit_and_skip_messages_do_not_step_back(db: Db) {
 /// The successes follow each other so closely that the broken replica never steps back.
 async fn a_broken_replica_that_partly_succeeds_kills_no_message(db: Db) {
     let partly = Recorder::new(|call| async move {
-        match call.name.starts_with("no-work") {
-            true => Ok(()),
-            false => Err(HandlerError::retry("wrong password")),
+        if call.name.starts_with("no-work") {
+            Ok(())
+        } else {
+            Err(HandlerError::retry("wrong password"))
         }
     });
     let mut relays = Vec::new();
@@ -376,11 +378,10 @@ async fn a_replica_that_has_stepped_back_cannot_make_its_peers_wait(db: Db) {
         let for_long = for_long.clone();
         move |_| {
             // Ordinary errors make it step back quickly. During an outage it would offer its lanes, and try only one key in 20 s.
-            std::future::ready(Err(match for_long.is_open() {
-                false => HandlerError::retry("wrong password"),
-                true => {
-                    HandlerError::unavailable("over quota").until(SystemTime::now() + secs(3_600))
-                }
+            std::future::ready(Err(if for_long.is_open() {
+                HandlerError::unavailable("over quota").until(SystemTime::now() + secs(3_600))
+            } else {
+                HandlerError::retry("wrong password")
             }))
         }
     });

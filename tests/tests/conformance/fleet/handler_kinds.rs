@@ -39,9 +39,10 @@ struct Replica {
 
 impl Replica {
     fn work(&self) -> Result<(), HandlerError> {
-        match self.is_broken {
-            true => Err(HandlerError::retry("wrong password")),
-            false => Ok(()),
+        if self.is_broken {
+            Err(HandlerError::retry("wrong password"))
+        } else {
+            Ok(())
         }
     }
 }

@@ -265,9 +265,12 @@ async fn an_outage_counts_no_attempt(db: Db) {
         db.publish_all(&Task::numbered(50)).await;
         let gate = Gate::closed();
         let is_there = gate.clone();
-        let crew = Crew::judging(move |_| match is_there.is_open() {
-            true => Ok(()),
-            false => unavailable(),
+        let crew = Crew::judging(move |_| {
+            if is_there.is_open() {
+                Ok(())
+            } else {
+                unavailable()
+            }
         });
         // Each message has two attempts, but the handler reports its server as unavailable more often than that.
         let relay = relay!(db, router, crew; max_attempts(2), concurrency(1)).spawn();

@@ -162,9 +162,10 @@ async fn an_hour_long_broker_outage_costs_no_attempt(db: Db) {
         let is_there = is_there.is_open();
         async move {
             for message in messages {
-                match is_there {
-                    true => message.ack(),
-                    false => message.unavailable("connection refused"),
+                if is_there {
+                    message.ack()
+                } else {
+                    message.unavailable("connection refused")
                 }
             }
         }

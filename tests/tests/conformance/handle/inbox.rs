@@ -72,9 +72,10 @@ async fn the_inbox_detects_a_repeated_message(db: Db) {
         let mut tx = db.begin().await;
         let received = consumer.receive(id, &mut tx).await.expect("receives");
         assert_eq!(received.is_first(), is_first, "{consumer:?}");
-        match commits {
-            true => tx.commit().await,
-            false => tx.rollback().await,
+        if commits {
+            tx.commit().await
+        } else {
+            tx.rollback().await
         }
     }
 }
@@ -100,9 +101,10 @@ async fn a_concurrent_receive_waits_for_the_first_transaction(db: Db) {
         });
         tokio::time::sleep(millis(300)).await;
         assert!(!second.is_finished(), "it did not wait");
-        match commits {
-            true => first.commit().await,
-            false => first.rollback().await,
+        if commits {
+            first.commit().await
+        } else {
+            first.rollback().await
         }
         assert_eq!(second.await.expect("ends"), !commits);
     }

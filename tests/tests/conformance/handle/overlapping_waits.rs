@@ -48,9 +48,10 @@ async fn fail_in_turn(db: &Db, errors: [fn() -> HandlerError; 2]) -> RelayHandle
             let is_repeat = gate.is_open();
             async move {
                 gate.pass().await;
-                match is_repeat {
-                    true => Ok(()),
-                    false => Err(errors[index]()),
+                if is_repeat {
+                    Ok(())
+                } else {
+                    Err(errors[index]())
                 }
             }
         }
@@ -86,9 +87,10 @@ async fn a_concurrent_call_can_ask_for_a_longer_wait(db: Db) {
 async fn an_outage_that_continues_after_resume_is_backed_off(db: Db) {
     let is_first = AtomicBool::new(true);
     let recorder = Recorder::new(move |_| {
-        let error = match is_first.swap(false, Ordering::Relaxed) {
-            true => rate_limited(),
-            false => HandlerError::unavailable("no connection"),
+        let error = if is_first.swap(false, Ordering::Relaxed) {
+            rate_limited()
+        } else {
+            HandlerError::unavailable("no connection")
         };
         async { Err::<(), _>(error) }
     });

@@ -34,12 +34,11 @@ const HOUR: Duration = secs(3_600);
 fn postponing(times: usize, delay: Duration) -> Recorder {
     let calls = AtomicUsize::new(0);
     Recorder::new(move |call| {
-        std::future::ready(
-            match call.number == 1 && calls.fetch_add(1, Relaxed) < times {
-                true => Err(HandlerError::postpone(delay, "not ready")),
-                false => Ok(()),
-            },
-        )
+        std::future::ready(if call.number == 1 && calls.fetch_add(1, Relaxed) < times {
+            Err(HandlerError::postpone(delay, "not ready"))
+        } else {
+            Ok(())
+        })
     })
 }
 

@@ -43,9 +43,10 @@ fn not_found() -> HandlerError {
 fn refusing(batch: usize) -> Broker {
     Broker::new(batch, |messages| async {
         for message in messages {
-            match is_gone(&message) {
-                true => message.ambiguous(not_found()),
-                false => message.ack(),
+            if is_gone(&message) {
+                message.ambiguous(not_found())
+            } else {
+                message.ack()
             }
         }
     })
@@ -125,9 +126,10 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     let was_tried = tried.clone();
     let judge = Judge::new(millis(0), move |account, _, _| {
         was_tried.open();
-        match account == "gone" && !is_back.is_open() {
-            true => Err(HandlerError::unavailable("its shard is down")),
-            false => Ok(()),
+        if account == "gone" && !is_back.is_open() {
+            Err(HandlerError::unavailable("its shard is down"))
+        } else {
+            Ok(())
         }
     });
     change(&db, &["gone"], 1..=3).await;
@@ -227,9 +229,10 @@ async fn a_message_that_fails_its_whole_batch_is_the_only_one_blamed(db: Db) {
     let broker = Broker::new(10, |messages| async {
         let is_refused = messages.iter().any(is_gone);
         for message in messages {
-            match is_refused {
-                true => message.ambiguous(not_found()),
-                false => message.ack(),
+            if is_refused {
+                message.ambiguous(not_found())
+            } else {
+                message.ack()
             }
         }
     });
@@ -251,9 +254,10 @@ async fn nothing_dies_while_every_answer_is_ambiguous(db: Db) {
     let is_fixed = fixed.clone();
     let broker = Broker::new(1, move |messages| {
         for message in messages {
-            match is_fixed.is_open() {
-                true => message.ack(),
-                false => message.ambiguous(HandlerError::dead_letter("bad signature")),
+            if is_fixed.is_open() {
+                message.ack()
+            } else {
+                message.ambiguous(HandlerError::dead_letter("bad signature"))
             }
         }
         async {}
@@ -304,9 +308,10 @@ async fn a_missing_partition_costs_no_attempt_and_stops_no_other_key(db: Db) {
     let back = Gate::closed();
     let is_back = back.clone();
     let judge = Judge::new(millis(0), move |account, _, _| {
-        match account.starts_with("gone") && !is_back.is_open() {
-            true => Err(HandlerError::unavailable("the partition has no leader")),
-            false => Ok(()),
+        if account.starts_with("gone") && !is_back.is_open() {
+            Err(HandlerError::unavailable("the partition has no leader"))
+        } else {
+            Ok(())
         }
     });
     let state = judge.broker(100).state();
@@ -353,9 +358,10 @@ async fn a_flapping_broker_costs_no_attempt(db: Db) {
     let broker = Broker::new(5, move |messages| {
         let is_down = calls.fetch_add(1, Ordering::SeqCst) % 6 >= 4;
         for message in messages {
-            match is_down {
-                true => message.unavailable("connection refused"),
-                false => message.ack(),
+            if is_down {
+                message.unavailable("connection refused")
+            } else {
+                message.ack()
             }
         }
         async {}
@@ -372,9 +378,10 @@ async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     const FAILING: usize = 200;
     // The failing keys are due again at once, so they could use every claim.
     let judge = Judge::new(millis(0), |account, _, _| {
-        match account.starts_with("gone") {
-            true => Err(HandlerError::retry_after(millis(1), "no such customer")),
-            false => Ok(()),
+        if account.starts_with("gone") {
+            Err(HandlerError::retry_after(millis(1), "no such customer"))
+        } else {
+            Ok(())
         }
     });
     change_all(&db, &names("gone", FAILING), 1).await;

@@ -14,8 +14,9 @@ use outbox_tests::Db;
 
 /// Follows the manual, which advises READ COMMITTED where MariaDB has snapshot isolation.
 async fn with_advised_isolation(db: Db) -> Db {
-    match db.has_snapshot_isolation().await {
-        true => db.with_session("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"),
-        false => db,
+    if db.has_snapshot_isolation().await {
+        db.with_session("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+    } else {
+        db
     }
 }

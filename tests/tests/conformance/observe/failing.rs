@@ -58,9 +58,10 @@ async fn a_failing_handler_is_reported_until_it_succeeds(db: Db) {
         move |_: Call| {
             let is_open = open.is_open();
             async move {
-                match is_open {
-                    true => Ok(()),
-                    false => Err(HandlerError::retry("the bank is closed")),
+                if is_open {
+                    Ok(())
+                } else {
+                    Err(HandlerError::retry("the bank is closed"))
                 }
             }
         }

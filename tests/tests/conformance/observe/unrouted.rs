@@ -52,9 +52,10 @@ async fn age_all_rows(db: &Db) {
 
 /// The database with only the documented grants.
 async fn as_role(db: &Db, role: Role) -> Db {
-    match matches!(db, Db::Sqlite(_)) || db.pooled() {
-        true => db.clone(),
-        false => TestRole::granted(db, &[role]).await.db,
+    if matches!(db, Db::Sqlite(_)) || db.pooled() {
+        db.clone()
+    } else {
+        TestRole::granted(db, &[role]).await.db
     }
 }
 

@@ -88,10 +88,7 @@ async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
     for by_its_key in [true, false] {
         let redriven = each!(db, pool => {
             let letters = db.outbox().dead_letters(pool);
-            let letters = match by_its_key {
-                true => letters.key(SECRET),
-                false => letters.error_contains(SECRET),
-            };
+            let letters = if by_its_key { letters.key(SECRET) } else { letters.error_contains(SECRET) };
             letters.redrive_all().await
         });
         assert_eq!(redriven.expect("redrives"), 2);

@@ -142,12 +142,13 @@ async fn shared_rows(db: &Db, ages: &[u64]) {
 async fn run_service(db: &Db, serves_errands: bool, age: u64) -> [i64; 2] {
     let retention = short().inbox(days(age)).journal(days(age));
     let recorder = Recorder::succeeding();
-    let (relay, columns) = match serves_errands {
-        true => (
+    let (relay, columns) = if serves_errands {
+        (
             relay!(db, OTHER_TASKS, recorder, "errands"; retention(retention)),
             &[ERRAND][..],
-        ),
-        false => (relay!(db, TASKS, recorder; retention(retention)), &[][..]),
+        )
+    } else {
+        (relay!(db, TASKS, recorder; retention(retention)), &[][..])
     };
     let relay = relay.spawn();
     purges(db, 1, columns).await;

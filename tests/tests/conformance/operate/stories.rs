@@ -267,9 +267,10 @@ async fn an_outage_appears_in_message_history_and_stats(db: Db) {
     let recorder = Recorder::new(move |_| {
         let there = there.is_open();
         async move {
-            match there {
-                true => Ok(()),
-                false => Err(HandlerError::unavailable("the bank/lacks \"power\"")),
+            if there {
+                Ok(())
+            } else {
+                Err(HandlerError::unavailable("the bank/lacks \"power\""))
             }
         }
     });

@@ -223,9 +223,10 @@ async fn a_backlog_continues_in_order_after_a_restart(db: Db) {
 
 async fn an_event_waits_for_every_kind_of_earlier_one(db: Db) {
     let recorder = Recorder::new(|call| async move {
-        match call.name.starts_with("failed") && call.number == 1 && call.delivery.attempt() == 1 {
-            true => Err(HandlerError::retry("not yet")),
-            false => Ok(()),
+        if call.name.starts_with("failed") && call.number == 1 && call.delivery.attempt() == 1 {
+            Err(HandlerError::retry("not yet"))
+        } else {
+            Ok(())
         }
     });
     let newer = relay!(db, SECOND_HALF, recorder);
@@ -446,9 +447,10 @@ async fn random_deploys_pauses_and_failures_keep_the_order(db: Db) {
             numbers.push(numbers.len() as i64);
             step(rng.index(variants), &name, numbers.len() as i64 - 1)
         }));
-        match rng.one_in(10) {
-            true => publish_changed(&db, &steps, "lane = 0, fencing_token = NULL").await,
-            false => drop(db.publish_all(&steps).await),
+        if rng.one_in(10) {
+            publish_changed(&db, &steps, "lane = 0, fencing_token = NULL").await
+        } else {
+            drop(db.publish_all(&steps).await)
         }
         tokio::time::sleep(millis(rng.between(0, 100))).await;
     }

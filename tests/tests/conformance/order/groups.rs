@@ -153,9 +153,10 @@ async fn a_dead_letter_blocks_its_key_in_the_other_topic(db: Db) {
         move |call| {
             let fails = call.name == "bad" && !mended.is_open();
             async move {
-                match fails {
-                    true => Err(HandlerError::dead_letter("no such customer")),
-                    false => Ok(()),
+                if fails {
+                    Err(HandlerError::dead_letter("no such customer"))
+                } else {
+                    Ok(())
                 }
             }
         }
@@ -256,11 +257,12 @@ async fn a_drain_waits_for_a_slow_earlier_message(db: Db) {
             tokio::time::sleep(millis(2_500)).await;
             FIRST_IS_DONE.store(true, Relaxed);
         }
-        match FIRST_IS_DONE.load(Relaxed) {
-            true => Ok(()),
-            false => Err(HandlerError::dead_letter(
+        if FIRST_IS_DONE.load(Relaxed) {
+            Ok(())
+        } else {
+            Err(HandlerError::dead_letter(
                 "started before the first step was done",
-            )),
+            ))
         }
     });
     let expected = publish(&db, 1, 3).await;

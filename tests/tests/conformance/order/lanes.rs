@@ -161,9 +161,10 @@ async fn slow_renewals_leave_time_for_claims(db: Db) {
 async fn lanes_and_blocked_keys_are_checked_between_infrequent_polls(db: Db) {
     let fails = AtomicBool::new(true);
     let judge = Judge::new(millis(0), move |account, _, _| {
-        match account == "a" && fails.swap(false, Relaxed) {
-            true => Err(HandlerError::dead_letter("not now")),
-            false => Ok(()),
+        if account == "a" && fails.swap(false, Relaxed) {
+            Err(HandlerError::dead_letter("not now"))
+        } else {
+            Ok(())
         }
     });
     let first = relay!(db, ACCOUNTS, judge; poll_interval(HARDLY_EVER)).spawn();

@@ -71,9 +71,10 @@ pub(crate) fn run(db: &Db, sql: &str) -> Result<(), String> {
         }
     };
     let ran = program.output().expect("scripts/setup has installed it");
-    match ran.status.success() {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&ran.stderr).into_owned()),
+    if ran.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&ran.stderr).into_owned())
     }
 }
 

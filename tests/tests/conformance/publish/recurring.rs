@@ -157,9 +157,10 @@ static ROUTER: outbox::Router<Recorder> = outbox::router![note_yearly, note_day,
 /// Returns whichever of the two schedules is months away from today, in both directions.
 fn far_away(january: Schedule, july: Schedule) -> Schedule {
     let days = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_secs() / (24 * 3_600);
-    match (days * 4 % 1_461 / 4).abs_diff(183) < 91 {
-        true => january,
-        false => july,
+    if (days * 4 % 1_461 / 4).abs_diff(183) < 91 {
+        january
+    } else {
+        july
     }
 }
 

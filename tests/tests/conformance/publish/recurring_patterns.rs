@@ -31,15 +31,16 @@ static ROUTER: outbox::Router = outbox::router![report];
 fn patterns() -> [Schedule; 2] {
     let days = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_secs() / 86_400;
     let is_near_july = (days * 4 % 1_461 / 4).abs_diff(183) < 91;
-    match is_near_july {
-        true => [
+    if is_near_july {
+        [
             schedule![Report at "0 6 1 1 *" in "UTC" catch_up = "all"],
             schedule![Report at "0 7 1 1 *" in "UTC" catch_up = "all"],
-        ],
-        false => [
+        ]
+    } else {
+        [
             schedule![Report at "0 6 1 7 *" in "UTC" catch_up = "all"],
             schedule![Report at "0 7 1 7 *" in "UTC" catch_up = "all"],
-        ],
+        ]
     }
 }
 

@@ -47,9 +47,10 @@ async fn a_conflict_is_kept_once_and_blocks_no_key(db: Db) {
     let letters = || each!(db, pool => db.outbox().dead_letters(pool));
     for row in db.rows("state = 'dead'").await {
         assert!(row.last_text().starts_with("conflict"), "{row:?}");
-        let resolved = match row.payload.contains('2') {
-            true => letters().redrive(row.id).await,
-            false => letters().discard(row.id, "a test order").await,
+        let resolved = if row.payload.contains('2') {
+            letters().redrive(row.id).await
+        } else {
+            letters().discard(row.id, "a test order").await
         };
         assert!(resolved.expect("resolves"));
     }

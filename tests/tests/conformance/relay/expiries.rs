@@ -400,9 +400,10 @@ async fn a_batch_contains_no_expired_messages(db: Db) {
         expiring(&db, "late").await;
         advance(&kit, 11 * MINUTE).await;
         expiring(&db, "in time").await;
-        let counts = match is_forwarded {
-            false => drained(&relay).await,
-            true => drained(&forwarding).await,
+        let counts = if is_forwarded {
+            drained(&forwarding).await
+        } else {
+            drained(&relay).await
         };
         assert_eq!((counts.delivered, counts.dead), (1, 1), "{counts:?}");
     }

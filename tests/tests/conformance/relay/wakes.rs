@@ -145,9 +145,10 @@ async fn a_burst_sends_few_notifications(db: Db) {
     let relay = relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     armed(&db).await;
     let mut overheard = Overheard::of(&db).await;
-    match db.pooled() {
-        true => few_wakes_beside_plain_publishes(&db, &mut overheard).await,
-        false => few_wakes_of_a_burst(&db, &mut overheard).await,
+    if db.pooled() {
+        few_wakes_beside_plain_publishes(&db, &mut overheard).await
+    } else {
+        few_wakes_of_a_burst(&db, &mut overheard).await
     }
     crate::support::all_delivered(&db).await;
     relay.shutdown().await.expect("stops");

@@ -81,9 +81,10 @@ async fn an_interrupted_install_is_completed(db: Db) {
             let owned = Owned::like(&db).await;
             run_by_client(&owned.db, &sql[..end]).expect("the first part runs");
             each!(owned.db, pool => outbox::check(pool).await).expect_err("is incomplete");
-            match by_script {
-                true => run_by_client(&owned.db, sql).expect("runs again"),
-                false => upgrade(&owned.db).await,
+            if by_script {
+                run_by_client(&owned.db, sql).expect("runs again")
+            } else {
+                upgrade(&owned.db).await
             }
             assert_same_tables(&owned.admin, &db).await;
             owned.remove().await;

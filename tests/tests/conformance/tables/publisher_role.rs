@@ -114,9 +114,10 @@ async fn expect_new(publisher: &Db, outbox: &Outbox, messages: &[Publication<'_>
     for batch in messages.chunks(1).chain([messages]) {
         for is_by_text in [false, true] {
             let mut tx = publisher.begin().await;
-            let published = match is_by_text {
-                true => outbox.publish_all(batch, &mut ByText(&mut tx)).await,
-                false => outbox.publish_all(batch, &mut tx).await,
+            let published = if is_by_text {
+                outbox.publish_all(batch, &mut ByText(&mut tx)).await
+            } else {
+                outbox.publish_all(batch, &mut tx).await
             }
             .expect("the grants are sufficient");
             assert!(

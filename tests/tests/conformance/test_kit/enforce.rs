@@ -257,14 +257,15 @@ async fn duplicates_replacements_and_batches_count(db: Db) {
     for replaces in [false, false, true] {
         let mut tx = db.begin().await;
         let publication = Changed(1).publication().to(&outbox);
-        match replaces {
-            true => publication.replace("once", &mut tx).await.map(drop),
-            false => publication
+        if replaces {
+            publication.replace("once", &mut tx).await.map(drop)
+        } else {
+            publication
                 .dedup_key("once", Duration::ZERO)
                 .id(id)
                 .publish(&mut tx)
                 .await
-                .map(drop),
+                .map(drop)
         }
         .expect("publishes");
         tx.execute(TOUCH).await;

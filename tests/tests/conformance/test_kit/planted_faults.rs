@@ -171,11 +171,10 @@ async fn a_counter_needs_the_handlers_transaction(db: Db) {
 async fn a_repeat_that_dies_of_a_unique_key_needs_an_upsert(db: Db) {
     #[outbox::handler]
     async fn insert(_: Placed, State(app): State<App>) -> Handled {
-        let sql = match app.is_fixed {
-            true => {
-                "INSERT INTO facts (id, amount) SELECT 7, 1 WHERE NOT EXISTS (SELECT 1 FROM facts WHERE id = 7)"
-            }
-            false => "INSERT INTO facts (id, amount) VALUES (7, 1)",
+        let sql = if app.is_fixed {
+            "INSERT INTO facts (id, amount) SELECT 7, 1 WHERE NOT EXISTS (SELECT 1 FROM facts WHERE id = 7)"
+        } else {
+            "INSERT INTO facts (id, amount) VALUES (7, 1)"
         };
         Ok(each!(app.db, pool => sqlx::raw_sql(sql).execute(pool).await.map(drop))?)
     }
@@ -360,9 +359,10 @@ async fn a_batch_handler_needs_an_inbox_too(db: Db) {
     #[outbox::handler(batch = 10)]
     async fn count(orders: Vec<Placed>, State(app): State<App>) -> Handled {
         for order in orders {
-            match app.is_fixed {
-                true => app.with_inbox(&order.1.to_string(), ADD).await?,
-                false => drop(app.db.execute(ADD).await),
+            if app.is_fixed {
+                app.with_inbox(&order.1.to_string(), ADD).await?;
+            } else {
+                app.db.execute(ADD).await;
             }
         }
         Ok(())

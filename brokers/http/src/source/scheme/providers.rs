@@ -159,9 +159,10 @@ impl Stripe {
 
 impl Scheme for Stripe {
     fn check_secret(&self, secret: &str) -> Result<(), String> {
-        match secret.starts_with("whsec_") {
-            true => Ok(()),
-            false => Err("Stripe's signing secrets begin with `whsec_`; use the endpoint's secret, not an API key".to_owned()),
+        if secret.starts_with("whsec_") {
+            Ok(())
+        } else {
+            Err("Stripe's signing secrets begin with `whsec_`; use the endpoint's secret, not an API key".to_owned())
         }
     }
 

@@ -31,10 +31,10 @@ impl LaneClaims<'_> {
         keys.retain(|key| held.holds.is_open(topic, key.lane()));
         held.blocked.topics[topic].sort(&mut keys);
         // A fan-out does not report its rows by key.
-        let at_once = match held.readers.of(topic) == Readers::Several || kind == ClaimKind::Suspect
-        {
-            true => 1,
-            false => 2 * LANES,
+        let at_once = if held.readers.of(topic) == Readers::Several || kind == ClaimKind::Suspect {
+            1
+        } else {
+            2 * LANES
         };
         for keys in holding.backoffs.batches(
             &keys,

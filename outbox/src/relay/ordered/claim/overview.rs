@@ -22,9 +22,10 @@ impl LaneClaims<'_> {
             run.setup.store.has_merged_claims() && ordered[topic].queue.is_published()
         };
         let topics: Vec<_> = (0..ordered.len())
-            .filter(|&topic| match is_poll {
-                true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
-                false => {
+            .filter(|&topic| {
+                if is_poll {
+                    ordered[topic].part != Part::Unnamed || ordered[topic].is_active()
+                } else {
                     self.topics[topic].overview.is_none()
                         && !(merges_unseen(topic)
                             && self.topics[topic].claimed_by == ClaimedBy::Merge)

@@ -77,9 +77,10 @@ impl LaneClaims<'_> {
         holding.first = first;
 
         // All lanes linger together, because messages from any of them can join the same batch.
-        let linger = match self.run.mode == Mode::Serve && !fans_out {
-            true => served.linger,
-            false => Duration::ZERO,
+        let linger = if self.run.mode == Mode::Serve && !fans_out {
+            served.linger
+        } else {
+            Duration::ZERO
         };
         let times = || {
             probe
@@ -126,12 +127,11 @@ impl LaneClaims<'_> {
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
         let holding = &mut self.topics[topic];
         let is_whole = holding.rewind_after(held.holds.poll);
-        let from = match served.linger.is_zero() || is_whole {
-            true => holding.watermarks.map(|watermark| watermark.at()),
-            false => {
-                let last = self.ordered.topics[topic].last_due(&self.admission.in_flight);
-                last.map(|last| last.map(|at| at.plus(TICK)))
-            }
+        let from = if served.linger.is_zero() || is_whole {
+            holding.watermarks.map(|watermark| watermark.at())
+        } else {
+            let last = self.ordered.topics[topic].last_due(&self.admission.in_flight);
+            last.map(|last| last.map(|at| at.plus(TICK)))
         };
         let held = (0..LANES).filter(|number| held.holds.lanes(topic)[*number] == Lane::Held);
         held.map(|number| (number, from[number])).collect()

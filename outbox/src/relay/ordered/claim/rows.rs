@@ -42,9 +42,10 @@ impl LaneClaims<'_> {
             .collect();
         let fans_out = held.readers.of(topic) == Readers::Several;
         let sent = Instant::now();
-        let claimed = match fans_out {
-            true => self.fan_out(held, topic, scans, kind.is_key_queue()).await,
-            false => self.claim_rows(held, topic, scans, granted, kind).await,
+        let claimed = if fans_out {
+            self.fan_out(held, topic, scans, kind.is_key_queue()).await
+        } else {
+            self.claim_rows(held, topic, scans, granted, kind).await
         };
         let backoffs = &mut self.topics[topic].backoffs;
         let error = match claimed {
@@ -164,9 +165,10 @@ impl LaneClaims<'_> {
     ) -> Result<Claimed, Error> {
         let ordered = &self.run.setup.ordered[topic];
         let holding = &mut self.topics[topic];
-        let blocked = match from_queue {
-            true => HashSet::new(),
-            false => self.ordered.topics[topic].blocked(),
+        let blocked = if from_queue {
+            HashSet::new()
+        } else {
+            self.ordered.topics[topic].blocked()
         };
         let first = scans.first().map(|scan| (scan.number, scan.blocked_key));
         let next = OrderedClaim {

@@ -304,13 +304,16 @@ impl Checker<'_> {
         let mut open = Vec::new();
         for mut question in questions {
             let answer = match found.get(&*question.key) {
-                Some(earlier) if earlier.position < question.position => match earlier.is_paused {
-                    true => Some(Answer::Paused),
-                    false if earlier.is_dead => Some(Answer::Dead),
-                    false => self
-                        .wait(&mut question, earlier, &in_flight)
-                        .map(Answer::Block),
-                },
+                Some(earlier) if earlier.position < question.position => {
+                    if earlier.is_paused {
+                        Some(Answer::Paused)
+                    } else if earlier.is_dead {
+                        Some(Answer::Dead)
+                    } else {
+                        self.wait(&mut question, earlier, &in_flight)
+                            .map(Answer::Block)
+                    }
+                }
                 later => Some(Answer::Before(later.map(|later| later.position))),
             };
             match answer {

@@ -104,9 +104,10 @@ async fn deliver(all: Arc<OrderedDeliveries>, topic: usize, key: LaneKey, first:
             needs_isolation,
         } = next;
         let work = run.setup.served[leased.route].work;
-        let mut held_back = match is_grouped {
-            true => Box::pin(cleared.check(&all, topic, key, &mut leased)).await,
-            false => None,
+        let mut held_back = if is_grouped {
+            Box::pin(cleared.check(&all, topic, key, &mut leased)).await
+        } else {
+            None
         };
         if needs_isolation && held_back.is_none() {
             // The message waits in its key's queue, so that the lane's other keys continue.

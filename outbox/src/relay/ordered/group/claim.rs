@@ -96,9 +96,10 @@ impl GroupClaims {
                 return Ok(Step::Again);
             }
         }
-        Ok(match claims.pacing.cooldown.is_pending() {
-            true => Step::Again,
-            false => Step::until(full_round_at),
+        Ok(if claims.pacing.cooldown.is_pending() {
+            Step::Again
+        } else {
+            Step::until(full_round_at)
         })
     }
 
@@ -179,9 +180,10 @@ impl GroupClaims {
             claims.rotation.first_group = holding.group + 1;
         }
         Ok(
-            match holding.due.is_empty() && holding.last_claim == LastClaim::Rows {
-                true => Outcome::AllRows,
-                false => Outcome::Unfinished,
+            if holding.due.is_empty() && holding.last_claim == LastClaim::Rows {
+                Outcome::AllRows
+            } else {
+                Outcome::Unfinished
             },
         )
     }

@@ -273,12 +273,12 @@ impl GroupClaims {
         for (n, &topic) in topics.iter().enumerate() {
             claims.served(topic).limiter.demand.end_wait();
             let holding = &mut claims.topics[topic];
-            holding.merging = match found.merged.contains(&n) {
-                _ if found.unreadable.contains(&n) => {
-                    Merging::Suspended(Instant::now() + SUSPENSION)
-                }
-                true => Merging::Possible,
-                false => Merging::LeftOut,
+            holding.merging = if found.unreadable.contains(&n) {
+                Merging::Suspended(Instant::now() + SUSPENSION)
+            } else if found.merged.contains(&n) {
+                Merging::Possible
+            } else {
+                Merging::LeftOut
             };
             if holding.merging != Merging::Possible {
                 needs_round |= holding.claimed_by == ClaimedBy::Merge;

@@ -217,13 +217,12 @@ impl LaneHolder<'_> {
             || topics.iter().any(|state| state.lanes.is_any_stopped());
         let can_resume = |topic: &TopicState| (0..LANES).any(|lane| topic.lanes.can_resume(lane));
         let left = async {
-            match waits {
-                true => {
-                    in_flight
-                        .left(|| !in_flight.is_empty() && !topics.iter().any(can_resume))
-                        .await
-                }
-                false => std::future::pending().await,
+            if waits {
+                in_flight
+                    .left(|| !in_flight.is_empty() && !topics.iter().any(can_resume))
+                    .await
+            } else {
+                std::future::pending().await
             }
         };
         let holds = &self.held.holds;
@@ -232,9 +231,10 @@ impl LaneHolder<'_> {
                 in_flight.left(|| !holds.has_lane_to_release()).await;
             }
         };
-        match self.round != RoundKind::OutOfTurn && !waits && !is_held_back {
-            true => run.activity.idle(Task::HoldingLanes),
-            false => run.activity.busy(Task::HoldingLanes),
+        if self.round != RoundKind::OutOfTurn && !waits && !is_held_back {
+            run.activity.idle(Task::HoldingLanes)
+        } else {
+            run.activity.busy(Task::HoldingLanes)
         }
         let idle_until = (!waits && !is_held_back).then_some(until);
         tokio::select! {

@@ -171,9 +171,10 @@ impl LaneHolder<'_> {
         let state = &self.claims.ordered.topics[topic];
         state.forget_postponed();
         self.held.renew().await?;
-        let restored = match is_maintained {
-            true => Step::Idle(None),
-            false => Box::pin(self.maintain(&[topic], is_poll)).await?,
+        let restored = if is_maintained {
+            Step::Idle(None)
+        } else {
+            Box::pin(self.maintain(&[topic], is_poll)).await?
         };
         let Self { held, claims, .. } = self;
         // Such a run may end before its next poll.

@@ -52,9 +52,10 @@ pub(in crate::relay::ordered) struct TopicFacts {
 
 impl Holds<'_> {
     fn stances(&self, topic: usize, facts: &[TopicFacts]) -> [LaneStance; LANES] {
-        match facts[topic].calls_handler {
-            true => self.step_back(topic).lanes(Instant::now()),
-            false => [LaneStance::Wanted; LANES],
+        if facts[topic].calls_handler {
+            self.step_back(topic).lanes(Instant::now())
+        } else {
+            [LaneStance::Wanted; LANES]
         }
     }
 
@@ -270,9 +271,10 @@ impl Holds<'_> {
                 }
             };
             for lane in idle {
-                match declined[lane] {
-                    true => abandoned.push((topic, lane)),
-                    false => surplus.push((topic, lane)),
+                if declined[lane] {
+                    abandoned.push((topic, lane))
+                } else {
+                    surplus.push((topic, lane))
                 }
             }
             for lane in 0..LANES {

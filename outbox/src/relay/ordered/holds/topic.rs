@@ -171,9 +171,10 @@ impl TopicHolds {
         let now = Instant::now();
         let mut idle = Vec::new();
         for (rank, lane) in held.into_iter().enumerate() {
-            let stays = match declined[lane] {
-                true => now < self.seen_held_at[lane],
-                false => rank < keep,
+            let stays = if declined[lane] {
+                now < self.seen_held_at[lane]
+            } else {
+                rank < keep
             };
             self.lanes[lane] = if stays {
                 Lane::Held
@@ -181,9 +182,10 @@ impl TopicHolds {
                 // A lane is released only once nothing is in flight, and nothing is claimed while it leaves. A call that hangs would
                 // therefore stop the lane's other keys until its timeout. A surplus lane is then replaced by another, but a declined one
                 // cannot be. It alternates between the two states with each poll, which can delay the move, unless the move is urgent.
-                match declined[lane] && may_be_sound && self.lanes[lane] == Lane::Leaving {
-                    true => Lane::Held,
-                    false => Lane::Leaving,
+                if declined[lane] && may_be_sound && self.lanes[lane] == Lane::Leaving {
+                    Lane::Held
+                } else {
+                    Lane::Leaving
                 }
             } else {
                 idle.push(lane);

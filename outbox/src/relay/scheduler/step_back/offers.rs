@@ -179,9 +179,10 @@ impl Offers {
         }
         // A lane leaves only when it has no call in flight, and its other keys wait for that. A call may be slow or hang, so the first
         // offer gives up soon, and costs the message one attempt. The next one waits longer.
-        let patience = match cause == Cause::Urgent || has_several {
-            true => DECLINED_FOR,
-            false => 2 * self.lasts,
+        let patience = if cause == Cause::Urgent || has_several {
+            DECLINED_FOR
+        } else {
+            2 * self.lasts
         };
         if is_doubted || now < since + patience {
             return self.offer_lane(lane, cause, now);

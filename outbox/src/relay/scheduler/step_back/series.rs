@@ -86,10 +86,12 @@ impl Series {
 
     /// The series as the peers get to see it. They learn nothing of a single failure that a success follows at once.
     pub(super) fn report(&self, now: Instant) -> FailingMessages {
-        match self.has_several() {
-            _ if now < self.began + ONSET / 2 => FailingMessages::None,
-            false => FailingMessages::Few,
-            true => FailingMessages::Several,
+        if now < self.began + ONSET / 2 {
+            FailingMessages::None
+        } else if self.has_several() {
+            FailingMessages::Several
+        } else {
+            FailingMessages::Few
         }
     }
 

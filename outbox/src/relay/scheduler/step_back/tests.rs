@@ -51,9 +51,10 @@ impl Rig {
 
     /// Each ordered message has a key of its own.
     fn subject(&self, message: u128) -> Subject {
-        match self.is_ordered {
-            true => Subject::Key(key(message)),
-            false => Subject::Message(Uuid::from_u128(message)),
+        if self.is_ordered {
+            Subject::Key(key(message))
+        } else {
+            Subject::Message(Uuid::from_u128(message))
         }
     }
 

@@ -133,9 +133,10 @@ impl Awaited {
         }
         self.polled_at = Some(now);
         self.writes.retain(|it| it.polls().any(|at| at > now));
-        Some(match probes {
-            true => Poll::Probe,
-            false => Poll::Claim(announcements),
+        Some(if probes {
+            Poll::Probe
+        } else {
+            Poll::Claim(announcements)
         })
     }
 }
