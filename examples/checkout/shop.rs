@@ -16,7 +16,7 @@ use crate::{
 pub(crate) const TABLES: &str = "
     CREATE TABLE orders (id bigint PRIMARY KEY, cents bigint NOT NULL, state text NOT NULL)";
 
-const PAYMENT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const PAYMENT_TIMEOUT: Duration = Duration::from_mins(15);
 
 pub(crate) static ROUTER: outbox::Router<App> = outbox::router![
     on_answer, on_timeout, on_paid, on_refund;

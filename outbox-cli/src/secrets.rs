@@ -52,7 +52,7 @@ mod tests {
             "host=db password=hunter2",
             "https://app:hunter2@host",
         ] {
-            let value = arg.strip_prefix("--pooler=").unwrap_or(arg);
+            let value = arg.trim_prefix("--pooler=");
             let text = format!("unexpected argument '{value}' found");
             let hidden = hide(&text, [arg.to_owned()].into_iter());
             assert_eq!(hidden, "unexpected argument '<URL>' found");

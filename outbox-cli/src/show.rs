@@ -189,7 +189,7 @@ pub(crate) fn unix_word(word: &str) -> String {
 
 /// The name under which people know a queue. An unnamed handler has its topic's name, also while it gets copies as `topic@`.
 pub(crate) fn handler(queue: &str) -> &str {
-    queue.strip_suffix('@').unwrap_or(queue)
+    queue.trim_suffix('@')
 }
 
 /// Formats a key of about `longest` characters at most, or `-` for none. It is quoted if it could otherwise be taken for another key.

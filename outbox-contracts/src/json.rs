@@ -12,7 +12,7 @@ pub(crate) const TOO_LARGE: &str = "the file has more than";
 
 /// Parses a file. A relay stores its service file as `include_str!` has read it, which keeps a byte-order mark.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = text.trim_prefix('\u{feff}');
     if let Some(conflict) = merge_conflict(text) {
         return Err(conflict);
     }

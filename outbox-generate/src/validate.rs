@@ -27,7 +27,7 @@ pub(crate) fn validate(
         .below(shape, &value, String::new)
         .map_err(|violation| match violation {
             Violation::Rule { path, reason } if !path.is_empty() => {
-                format!("`{}` {reason}", path.strip_prefix('.').unwrap_or(&path))
+                format!("`{}` {reason}", path.trim_prefix('.'))
             }
             Violation::Rule { reason, .. } => format!("the value {reason}"),
             Violation::Kind => unreachable!("`below` words this violation"),

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{app::App, around::Visit, fields::Fields};
 
 /// After this time, the same action from the same page is taken as intended.
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 
 /// The number of journal entries that are searched. A selection writes up to 100.
 const ENTRIES: u32 = 500;

@@ -52,7 +52,7 @@ pub(crate) fn short_key(key: Option<&str>) -> Markup {
 /// any valid topic is truncated.
 pub(crate) fn name(topic: &str) -> Markup {
     // An unnamed handler has its topic's name, also while it gets copies.
-    let topic = topic.strip_suffix('@').unwrap_or(topic);
+    let topic = topic.trim_suffix('@');
     if topic.len() > 255 {
         return beginning(topic, 255);
     }

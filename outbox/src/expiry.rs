@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     const CREATED: DbTime = DbTime::from_micros(1_767_225_600_000_000);
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
 
     fn read(value: &str, due_at: DbTime) -> Result<Option<Expiry>, Unreadable> {
         Ok(StoredExpiry::default()

@@ -51,7 +51,7 @@ impl fmt::Display for MessageState {
 }
 
 /// The longest delay: 100 years. Much longer delays would overflow a database's time type.
-pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+pub(crate) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The retry policy: the number of attempts, and the backoff between them.
 #[derive(Debug, Clone, Copy)]
@@ -171,7 +171,7 @@ mod tests {
     const RETRY: Retry = Retry {
         max_attempts: 10,
         base: Duration::from_secs(1),
-        cap: Duration::from_secs(300),
+        cap: Duration::from_mins(5),
         jitter: 1.0,
         is_ordered: false,
     };

@@ -286,7 +286,7 @@ pub async fn change(db: &Db, accounts: &[&str], numbers: std::ops::RangeInclusiv
 /// Blocks the keys `1` to `keys` of `lab.account` by SQL, each with two messages behind its first one. The first message of an even
 /// key is a dead letter, and that of an odd key is in backoff. A key's number takes the place of its hash.
 pub async fn block_keys(db: &Db, keys: usize) {
-    let hour = Duration::from_secs(3_600);
+    let hour = Duration::from_hours(1);
     let failed = format!(
         r#"CASE number % 2 WHEN 0 THEN 'dead' ELSE 'pending' END, 1, '[{{"attempt":1,"at":1700000000000,"text":"refused"}}]', {}, {}"#,
         db.ago(hour),

@@ -151,7 +151,7 @@ impl Db {
 
     /// The database that [`address`](Self::address) named in another process.
     pub async fn open(address: &str) -> Self {
-        let url = address.strip_prefix(POOLED).unwrap_or(address);
+        let url = address.trim_prefix(POOLED);
         if url.starts_with("mysql://") {
             let (server, name) = url.rsplit_once('/').expect("the URL names a database");
             return Self::Mysql(MysqlDb::at(server.to_owned(), name.to_owned()));

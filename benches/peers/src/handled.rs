@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::payload::Payload;
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 
 static COUNT: AtomicUsize = AtomicUsize::new(0);
 static GOAL: AtomicUsize = AtomicUsize::new(0);

@@ -13,7 +13,7 @@ use reqwest::{Response, StatusCode, header::RETRY_AFTER};
 use crate::StatusAction;
 
 /// Upper limit on `Retry-After`. The relay applies the same limit when a whole topic waits.
-const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
+const LONGEST_RETRY_AFTER: Duration = Duration::from_mins(15);
 
 pub(crate) enum Reply {
     Taken,

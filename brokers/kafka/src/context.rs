@@ -17,10 +17,10 @@ use rdkafka::{
 };
 
 /// How long a failed connection explains other errors. librdkafka repeats a persistent error about every 30 s.
-const RECENT: Duration = Duration::from_secs(60);
+const RECENT: Duration = Duration::from_mins(1);
 
 /// The minimum time between two reports of one kind about connections. While Kafka is down, librdkafka makes up to 20 a second.
-const REPORT_PAUSE: Duration = Duration::from_secs(60);
+const REPORT_PAUSE: Duration = Duration::from_mins(1);
 
 #[derive(Clone)]
 pub(crate) struct Context {

@@ -16,7 +16,7 @@ use crate::{TIMEOUT, context::Context};
 type FutureProducer = rdkafka::producer::FutureProducer<Context>;
 
 /// The minimum time between two replacements after timeouts. Each one costs new connections, and a new producer id on the brokers.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
+const RENEWAL_PAUSE: Duration = Duration::from_mins(1);
 
 pub(crate) struct Producer {
     config: ClientConfig,

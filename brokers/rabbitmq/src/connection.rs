@@ -33,7 +33,7 @@ pub(crate) const TO_CONFIRM: Duration = Duration::from_secs(30);
 const MOST_CHANNELS: u16 = 64;
 
 /// Without heartbeats, a blocked connection would not notice that its server is gone, so it is kept only this long.
-const LONGEST_UNCHECKED: Duration = Duration::from_secs(10 * 60);
+const LONGEST_UNCHECKED: Duration = Duration::from_mins(10);
 
 const ALARM: &str = "RabbitMQ blocks all publishers because of a memory or disk alarm; see `rabbitmq-diagnostics alarms`";
 

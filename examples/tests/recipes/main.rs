@@ -11,7 +11,7 @@ use outbox::{Outbox, Relay, Router};
 use sqlx::{AssertSqlSafe, PgPool, postgres::PgConnectOptions};
 
 /// Only a failing test waits this long.
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 #[test]
 fn the_pages_quote_the_tested_code() {

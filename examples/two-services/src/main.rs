@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
 async fn report(order: i64, orders: &Running, billing: &Running) -> anyhow::Result<()> {
     // A message leaves the sender's table only after the receiver has stored it, so this follows the order on its way.
     for service in [orders, billing, orders] {
-        let emptied = timeout(Duration::from_secs(60), outbox_emptied(service)).await;
+        let emptied = timeout(Duration::from_mins(1), outbox_emptied(service)).await;
         emptied.context("a message was not delivered within a minute")??;
     }
 

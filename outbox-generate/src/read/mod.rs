@@ -257,7 +257,7 @@ fn header_errors(file: &Value) -> Vec<String> {
 
 /// Names a field's path in an error.
 fn place(path: &str) -> String {
-    match path.strip_prefix('.').unwrap_or(path) {
+    match path.trim_prefix('.') {
         "" => "the message".to_owned(),
         path => format!("`{}`", excerpt(path)),
     }

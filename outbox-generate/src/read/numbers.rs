@@ -34,7 +34,7 @@ pub(super) fn size(parts: &Parts<'_>, [min, max]: [&str; 2]) -> Result<Size, Str
 /// The lowest and the highest value of an integer format.
 pub(super) fn range_of(format: &str) -> Option<(Integer, Integer)> {
     let unused = 128
-        - match format.strip_prefix('u').unwrap_or(format) {
+        - match format.trim_prefix('u') {
             "int8" => 8,
             "int16" => 16,
             "int32" => 32,

@@ -71,7 +71,7 @@ pub(super) fn doc_text(attr: &Attribute) -> Option<String> {
 fn line_break(attrs: &[Attribute]) -> &'static str {
     let first = attrs.iter().find(|attr| attr.path().is_ident("doc"));
     let first = first.and_then(doc_text).unwrap_or_default();
-    let first = first.strip_prefix(' ').unwrap_or(&first);
+    let first = first.trim_prefix(' ');
     if first.starts_with(|c: char| c.is_alphabetic() || c == '`') {
         "  "
     } else {

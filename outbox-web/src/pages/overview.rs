@@ -21,7 +21,7 @@ use crate::{
 const PAGE: usize = 100;
 
 /// The period of the sparklines.
-const PERIOD: Duration = Duration::from_secs(60 * 60);
+const PERIOD: Duration = Duration::from_hours(1);
 
 pub(crate) async fn show(
     State(app): State<Arc<App>>,

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// A timeout that is long enough for a page to load on a busy machine.
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = Duration::from_mins(2);
 
 /// Chromium with a fresh profile, and the ChromeDriver that controls it. Dropping this value ends both.
 pub(crate) struct Browser {

@@ -1,5 +1,7 @@
 //! Another operator changes something while the page is open.
 
+use std::assert_matches;
+
 use outbox::{HandlerError, operator::Standing};
 use outbox_tests::{
     Db,
@@ -119,10 +121,7 @@ async fn a_message_offers_no_resume_of_its_topic_while_all_topics_are_paused() {
     );
     each!(desk.db, pool => bob.pause_all(pool, None).await).expect("pauses");
     let story = each!(desk.db, pool => bob.story(pool, id).await).expect("reads");
-    assert!(matches!(
-        story.expect("a story").standing,
-        Standing::Paused { .. }
-    ));
+    assert_matches!(story.expect("a story").standing, Standing::Paused { .. });
     desk.open(&format!("/messages/{id}")).await;
     let shown = desk.browser.sees("The topic is paused").await;
     assert!(

@@ -28,7 +28,7 @@ async fn pages_list_each_waiting_message_once_while_earlier_ones_are_deleted(db:
         db.execute(&format!(
             "INSERT INTO outbox (topic, payload, lane, blocked_key, available_at) \
              SELECT 'accounts.changed', '{{}}', {lane}, {blocked_key}, {} FROM {}",
-            db.ahead(Duration::from_secs(60)),
+            db.ahead(Duration::from_mins(1)),
             db.numbers(rows)
         ))
         .await;

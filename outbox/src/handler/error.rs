@@ -37,7 +37,7 @@ const SHORTEST_POSTPONEMENT: Duration = Duration::from_secs(1);
 ///     let status = send(&mail.to).await?; // an I/O error is retried with backoff
 ///     match status {
 ///         250 => Ok(()),
-///         421 => Err(HandlerError::retry_after(Duration::from_secs(600), "the server is busy")),
+///         421 => Err(HandlerError::retry_after(Duration::from_mins(10), "the server is busy")),
 ///         550 => Err(HandlerError::dead_letter("no such mailbox")),
 ///         other => Err(HandlerError::retry(format!("status {other}"))),
 ///     }
@@ -96,7 +96,7 @@ impl HandlerError {
     /// #[outbox::handler]
     /// async fn confirm(order: OrderPlaced) -> Result<(), HandlerError> {
     ///     if !is_open() {
-    ///         return Err(HandlerError::retry_after(Duration::from_secs(3_600), "the bank is closed"));
+    ///         return Err(HandlerError::retry_after(Duration::from_hours(1), "the bank is closed"));
     ///     }
     ///     Ok(())
     /// }
@@ -117,7 +117,7 @@ impl HandlerError {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let error = outbox::HandlerError::postpone(Duration::from_secs(60), "the export is still running");
+    /// let error = outbox::HandlerError::postpone(Duration::from_mins(1), "the export is still running");
     /// assert!(error.is_postponement());
     /// ```
     #[doc(alias = "snooze")]
@@ -409,7 +409,7 @@ pub trait ResultExt<T> {
     /// use outbox::{HandlerError, ResultExt as _};
     ///
     /// fn read(path: &str) -> Result<String, HandlerError> {
-    ///     std::fs::read_to_string(path).or_retry_after(Duration::from_secs(60))
+    ///     std::fs::read_to_string(path).or_retry_after(Duration::from_mins(1))
     /// }
     ///
     /// assert!(read("no such file").is_err());

@@ -90,7 +90,7 @@ impl Policy {
         batch: None,
         batch_bytes: None,
         linger: Duration::ZERO,
-        max_unavailable: Duration::from_secs(15 * 60),
+        max_unavailable: Duration::from_mins(15),
         order_per_topic: false,
     };
 

@@ -26,7 +26,7 @@ use crate::error::without_line;
 ///
 /// fn decide(error: &io::Error) -> Decision {
 ///     match error.kind() {
-///         io::ErrorKind::NotFound => Decision::RetryAfter(Duration::from_secs(60)),
+///         io::ErrorKind::NotFound => Decision::RetryAfter(Duration::from_mins(1)),
 ///         io::ErrorKind::PermissionDenied => Decision::Cancel,
 ///         _ => Decision::Retry,
 ///     }

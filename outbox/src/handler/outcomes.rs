@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn single_result_applies_to_every_message() {
         assert_eq!(of_three(()).0, [None; 3]);
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         let busy = Err(HandlerError::retry_after(minute, "busy"));
         let after = Some(Decision::RetryAfter(minute));
         assert_eq!(of_three(busy), (vec![after; 3], "busy".to_owned()));

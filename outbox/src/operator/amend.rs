@@ -186,7 +186,7 @@ impl Outbox {
     ///
     /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
-    /// outbox.reschedule(reminder, Duration::from_secs(3_600), tx).await?;
+    /// outbox.reschedule(reminder, Duration::from_hours(1), tx).await?;
     /// outbox.reschedule(reminder, Duration::ZERO, tx).await?; // due immediately, even in backoff
     /// # Ok(())
     /// # }
@@ -212,7 +212,7 @@ impl Outbox {
     /// use std::time::{Duration, SystemTime};
     ///
     /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
-    /// let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
+    /// let tomorrow = SystemTime::now() + Duration::from_hours(24);
     /// outbox::Outbox::default().reschedule_at(reminder, tomorrow, tx).await?;
     /// # Ok(())
     /// # }

@@ -102,7 +102,7 @@ impl DeadLetters {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let old = outbox::Outbox::default().dead_letters(pool).older_than(Duration::from_secs(90 * 86_400));
+    /// let old = outbox::Outbox::default().dead_letters(pool).older_than(Duration::from_hours(90 * 24));
     /// old.discard_all("out of date").await?;
     /// # Ok(())
     /// # }
@@ -119,7 +119,7 @@ impl DeadLetters {
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
-    /// let of_last_hour = outbox.dead_letters(pool).younger_than(Duration::from_secs(3_600)).list().await?;
+    /// let of_last_hour = outbox.dead_letters(pool).younger_than(Duration::from_hours(1)).list().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -421,7 +421,7 @@ fn check_headers(
 
 fn check_payload(json: &str, limit: usize) -> Result<(String, Depth), Error> {
     // Text that was read from a file may start with a byte-order mark, which is not part of the JSON.
-    let json = json.strip_prefix('\u{feff}').unwrap_or(json);
+    let json = json.trim_prefix('\u{feff}');
     let depth = check_json(json, limit).map_err(|reason| refused("payload", reason))?;
     Ok((json.to_owned(), depth))
 }

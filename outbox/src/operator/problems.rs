@@ -89,7 +89,7 @@ pub enum Problem {
 }
 
 /// A topic is late if a message has been due for longer than this. Relays that keep up deliver sooner.
-const LATE: Duration = Duration::from_secs(60);
+const LATE: Duration = Duration::from_mins(1);
 
 impl Stats {
     /// Lists every topic and subscriber that has messages, a relay or a pause, with the most severe problems first. The pause of a topic
@@ -120,7 +120,7 @@ impl Stats {
     /// ```
     #[must_use]
     pub fn handlers(&self) -> Vec<TopicStatus<'_>> {
-        self.listed(|name| name.strip_suffix('@').unwrap_or(name))
+        self.listed(|name| name.trim_suffix('@'))
     }
 
     fn listed(&self, name_of: fn(&str) -> &str) -> Vec<TopicStatus<'_>> {

@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 impl Outbox {
     /// Deletes settled rows on demand, regardless of the relays' retention settings.
     ///
-    /// For example, `outbox.purge(&pool).delivered(Duration::from_secs(7 * 86_400)).run().await?` deletes messages that were
+    /// For example, `outbox.purge(&pool).delivered(Duration::from_hours(7 * 24)).run().await?` deletes messages that were
     /// delivered at least a week ago. A purge never deletes pending or in-flight messages. It opens its own connection, using the
     /// pool's connect options.
     ///
@@ -35,7 +35,7 @@ impl Outbox {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let week = Duration::from_secs(7 * 86_400);
+    /// let week = Duration::from_hours(7 * 24);
     /// outbox::Outbox::default().purge(pool).delivered(week).run().await?;
     /// # Ok(())
     /// # }
@@ -57,7 +57,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).delivered(Duration::from_secs(1 * 86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).delivered(Duration::from_hours(24));
     /// println!("{} deleted", purge.run().await?);
     /// # Ok(())
     /// # }
@@ -73,7 +73,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).dead(Duration::from_secs(90 * 86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).dead(Duration::from_hours(90 * 24));
     /// println!("{} deleted", purge.run().await?);
     /// # Ok(())
     /// # }
@@ -89,7 +89,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).discarded(Duration::from_secs(365 * 86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).discarded(Duration::from_hours(365 * 24));
     /// println!("{} deleted", purge.run().await?);
     /// # Ok(())
     /// # }
@@ -106,7 +106,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).inbox(Duration::from_secs(30 * 86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).inbox(Duration::from_hours(30 * 24));
     /// println!("{} deleted", purge.run().await?);
     /// # Ok(())
     /// # }
@@ -122,7 +122,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).journal(Duration::from_secs(10 * 365 * 86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).journal(Duration::from_hours(10 * 365 * 24));
     /// println!("{} deleted", purge.run().await?);
     /// # Ok(())
     /// # }
@@ -155,7 +155,7 @@ impl Purge {
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let purge = outbox::Outbox::default().purge(pool).delivered(Duration::from_secs(86_400));
+    /// let purge = outbox::Outbox::default().purge(pool).delivered(Duration::from_hours(24));
     /// println!("would delete {}", purge.run().dry_run(true).await?);
     /// # Ok(())
     /// # }

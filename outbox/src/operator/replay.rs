@@ -43,7 +43,7 @@ impl Outbox {
     /// use std::time::{Duration, SystemTime};
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let yesterday = SystemTime::now() - Duration::from_secs(86_400);
+    /// let yesterday = SystemTime::now() - Duration::from_hours(24);
     /// let outbox = outbox::Outbox::default();
     /// let replay = outbox.replay(pool, "orders.placed@search", yesterday);
     /// println!("{} messages", replay.per_second(500).await?);

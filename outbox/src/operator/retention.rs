@@ -32,7 +32,7 @@ impl Retention {
     /// use outbox::{Relay, relay::Retention};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// const DAY: Duration = Duration::from_secs(86_400);
+    /// const DAY: Duration = Duration::from_hours(24);
     /// let retention = Retention::new().delivered(DAY).dead(90 * DAY).discarded(365 * DAY);
     /// let relay = Relay::builder("shop", pool, router).retention(retention).build().await?;
     /// # Ok(())
@@ -47,7 +47,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::relay::Retention::new().delivered(Duration::from_secs(1 * 86_400));
+    /// let retention = outbox::relay::Retention::new().delivered(Duration::from_hours(24));
     /// ```
     pub fn delivered(mut self, age: Duration) -> Self {
         self.delivered = Some(age);
@@ -59,7 +59,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::relay::Retention::new().dead(Duration::from_secs(90 * 86_400));
+    /// let retention = outbox::relay::Retention::new().dead(Duration::from_hours(90 * 24));
     /// ```
     pub fn dead(mut self, age: Duration) -> Self {
         self.dead = Some(age);
@@ -71,7 +71,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::relay::Retention::new().discarded(Duration::from_secs(365 * 86_400));
+    /// let retention = outbox::relay::Retention::new().discarded(Duration::from_hours(365 * 24));
     /// ```
     pub fn discarded(mut self, age: Duration) -> Self {
         self.discarded = Some(age);
@@ -87,7 +87,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::relay::Retention::new().inbox(Duration::from_secs(90 * 86_400));
+    /// let retention = outbox::relay::Retention::new().inbox(Duration::from_hours(90 * 24));
     /// ```
     pub fn inbox(mut self, age: Duration) -> Self {
         self.inbox = Some(age);
@@ -100,7 +100,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::relay::Retention::new().journal(Duration::from_secs(10 * 365 * 86_400));
+    /// let retention = outbox::relay::Retention::new().journal(Duration::from_hours(10 * 365 * 24));
     /// ```
     pub fn journal(mut self, age: Duration) -> Self {
         self.journal = Some(age);

@@ -81,7 +81,7 @@ impl Outbox {
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let hour = std::time::Duration::from_secs(3_600);
+    /// let hour = std::time::Duration::from_hours(1);
     /// let traffic = outbox::Outbox::default().traffic(pool, &["orders.placed"], hour).await?;
     /// let delivered: u64 = traffic["orders.placed"].minutes.iter().flatten().map(|minute| minute.delivered).sum();
     /// # Ok(())

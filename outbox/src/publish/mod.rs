@@ -271,7 +271,7 @@ impl Outbox {
     ///
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let (now, later) = (OrderPlaced { id: 1 }, OrderPlaced { id: 2 });
-    /// let mixed = [now.publication(), later.publication().delay(Duration::from_secs(60))];
+    /// let mixed = [now.publication(), later.publication().delay(Duration::from_mins(1))];
     /// outbox::Outbox::default().publish_all(mixed, tx).await?;
     /// # Ok(())
     /// # }

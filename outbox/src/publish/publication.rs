@@ -146,7 +146,7 @@ impl<'m> Publication<'m> {
     ///
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
-    /// order.publication().delay(Duration::from_secs(60)).publish(tx).await?;
+    /// order.publication().delay(Duration::from_mins(1)).publish(tx).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -165,7 +165,7 @@ impl<'m> Publication<'m> {
     /// use std::time::{Duration, SystemTime};
     ///
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
-    /// let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
+    /// let tomorrow = SystemTime::now() + Duration::from_hours(24);
     /// OrderPlaced { id: 42 }.publication().at(tomorrow).publish(tx).await?;
     /// # Ok(())
     /// # }
@@ -191,7 +191,7 @@ impl<'m> Publication<'m> {
     ///
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
-    /// order.publication().expires_in(Duration::from_secs(600)).publish(tx).await?;
+    /// order.publication().expires_in(Duration::from_mins(10)).publish(tx).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -220,7 +220,7 @@ impl<'m> Publication<'m> {
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// for _ in 0..2 {
-    ///     let once = order.publication().dedup_key("order-42", Duration::from_secs(86_400));
+    ///     let once = order.publication().dedup_key("order-42", Duration::from_hours(24));
     ///     println!("{}", once.publish(tx).await?.is_duplicate()); // false, then true
     /// }
     /// # Ok(())
@@ -248,7 +248,7 @@ impl<'m> Publication<'m> {
     ///
     /// # async fn example(id: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
-    /// order.publication().id(id).dedup_window(Duration::from_secs(86_400)).publish(tx).await?;
+    /// order.publication().id(id).dedup_window(Duration::from_hours(24)).publish(tx).await?;
     /// # Ok(())
     /// # }
     /// ```

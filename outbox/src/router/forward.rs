@@ -7,7 +7,7 @@ use crate::{Error, handler::Policy, row::lane::Order, sink::Exit};
 
 /// The range of the relay's own timeout and backoff.
 const DURATIONS: RangeInclusive<Duration> =
-    Duration::from_millis(1)..=Duration::from_secs(30 * 24 * 60 * 60);
+    Duration::from_millis(1)..=Duration::from_hours(30 * 24);
 
 /// A topic to forward, with the settings that a router takes in parentheses. Pass it to
 /// [`Forwards::forward`](crate::sink::Forwards::forward).

@@ -17,7 +17,7 @@ pub(crate) fn matches(pattern: &str, topic: &str) -> bool {
 }
 
 pub(crate) fn check(pattern: &str) -> Result<(), Error> {
-    let start = pattern.strip_suffix('*').unwrap_or(pattern);
+    let start = pattern.trim_suffix('*');
     if pattern == "*" || (topic::check(start).is_ok() && pattern.len() <= 255) {
         return Ok(());
     }

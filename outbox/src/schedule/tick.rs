@@ -44,7 +44,7 @@ impl Tick {
     /// use std::time::{Duration, SystemTime};
     ///
     /// let tick: outbox::Tick = "1970-01-01T06:00:00+01:00".parse().expect("a time");
-    /// assert_eq!(tick.time(), SystemTime::UNIX_EPOCH + Duration::from_secs(5 * 3_600));
+    /// assert_eq!(tick.time(), SystemTime::UNIX_EPOCH + Duration::from_hours(5));
     /// ```
     #[must_use]
     pub fn time(&self) -> SystemTime {

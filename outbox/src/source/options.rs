@@ -106,7 +106,7 @@ impl Options {
             tombstones: Tombstones::default(),
             max_backlog: 10_000,
             max_stuck: 100_000,
-            remember: Duration::from_secs(30 * 24 * 60 * 60),
+            remember: Duration::from_hours(30 * 24),
         }
     }
 

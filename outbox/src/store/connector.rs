@@ -11,7 +11,7 @@ use super::{
 };
 
 /// The lifetime of a connection in the library's own pools.
-const LIFETIME: Duration = Duration::from_secs(600);
+const LIFETIME: Duration = Duration::from_mins(10);
 
 /// A pooled connection that has been idle for this long is checked before it is used.
 const IDLE: Duration = Duration::from_secs(1);

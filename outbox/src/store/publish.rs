@@ -148,7 +148,7 @@ impl Published {
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
     /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
-    /// let a_day = std::time::Duration::from_secs(86_400);
+    /// let a_day = std::time::Duration::from_hours(24);
     /// let published = OrderPlaced { id: 42 }.publication().dedup_key("order-42", a_day).publish(tx).await?;
     /// if published.is_duplicate() {
     ///     println!("it was published before");

@@ -410,7 +410,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// use std::time::Duration;
     ///
     /// # async fn example(kit: outbox::testing::Kit, id: uuid::Uuid) -> Result<(), outbox::Error> {
-    /// kit.advance(Duration::from_secs(3_600)).await?; // skip a delay of one hour
+    /// kit.advance(Duration::from_hours(1)).await?; // skip a delay of one hour
     /// kit.drain().await?;
     /// # Ok(())
     /// # }

@@ -123,7 +123,7 @@ impl Server {
 
     fn receive(&self) -> Result<Value> {
         self.messages
-            .recv_timeout(Duration::from_secs(900))
+            .recv_timeout(Duration::from_mins(15))
             .context("rust-analyzer does not answer")
     }
 }

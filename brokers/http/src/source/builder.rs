@@ -42,7 +42,7 @@ impl WebhookSourceBuilder {
             scheme: AssertUnwindSafe(Box::new(Standard)),
             is_standard: true,
             secrets: Vec::new(),
-            tolerance: Duration::from_secs(5 * 60),
+            tolerance: Duration::from_mins(5),
             max_body: None,
             body_timeout: Duration::from_secs(5),
             stored_headers: BTreeMap::new(),

@@ -14,10 +14,10 @@ use super::scheme::Rejection;
 const ACCEPTED: &str = "accepted";
 
 /// The least time between two log lines for one reason.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Every public address gets unsigned requests all day.
-const UNSIGNED_LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+const UNSIGNED_LOG_INTERVAL: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Copy)]
 pub(super) struct Refusal {

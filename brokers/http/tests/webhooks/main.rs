@@ -11,6 +11,7 @@ mod trouble;
 mod webhook_source;
 
 use std::{
+    assert_matches,
     collections::HashSet,
     future::{Future, IntoFuture as _},
     sync::{
@@ -212,7 +213,7 @@ async fn an_unresponsive_receiver_costs_no_attempt() {
         |n| *n >= 3,
     )
     .await;
-    assert!(matches!(relay.health(), Health::Degraded(_)));
+    assert_matches!(relay.health(), Health::Degraded(_));
     thawed.open();
     ends(&db, relay, 1, 0).await;
     db.remove().await;

@@ -103,7 +103,7 @@ async fn check(
     ];
     if headers.contains("1700000000") {
         refused.push(exchange(source(), &headers.replace("1700000000", "1700000001"), body).await);
-        refused.push(exchange(source().tolerance(Duration::from_secs(300)), headers, body).await);
+        refused.push(exchange(source().tolerance(Duration::from_mins(5)), headers, body).await);
     }
     for (status, _, records) in refused {
         assert_eq!((status, records), (401, vec![]), "{headers}");

@@ -23,7 +23,7 @@ pub(super) fn record(mut fields: Fields, body_field: &str, bare_headers: bool) -
             // The relay would take a publisher's header for the key of a message that has none.
             name if is_ours && name.eq_ignore_ascii_case("header:key") => continue,
             "version" if is_ours => record.version(&*value).header("version", value),
-            name => record.header(name.strip_prefix("header:").unwrap_or(name), value),
+            name => record.header(name.trim_prefix("header:"), value),
         };
     }
     record

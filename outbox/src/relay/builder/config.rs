@@ -49,11 +49,11 @@ impl Default for Config {
             max_delay: None,
             hooks: Hooks::default(),
             lease: Duration::from_secs(30),
-            handler_timeout: Duration::from_secs(300),
+            handler_timeout: Duration::from_mins(5),
             retry: Retry {
                 max_attempts: 60,
                 base: Duration::from_secs(1),
-                cap: Duration::from_secs(3_600),
+                cap: Duration::from_hours(1),
                 jitter: 1.0,
                 is_ordered: false,
             },
@@ -64,7 +64,7 @@ impl Default for Config {
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
-            max_connection_age: Duration::from_secs(600),
+            max_connection_age: Duration::from_mins(10),
             max_connections: 8,
             ignore_read_only: false,
             sink_check_timeout: None,
@@ -82,7 +82,7 @@ impl Default for Config {
 }
 
 /// Upper limit on durations. A longer one is probably given in the wrong unit.
-const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const LONGEST: Duration = Duration::from_hours(30 * 24);
 
 /// Upper limit on concurrency. A higher value is probably meant as "unlimited", which a process cannot afford.
 const MOST_HANDLERS: usize = 100_000;

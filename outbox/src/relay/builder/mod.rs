@@ -308,7 +308,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let (base, cap) = (Duration::from_millis(100), Duration::from_secs(60));
+    /// let (base, cap) = (Duration::from_millis(100), Duration::from_mins(1));
     /// let relay = outbox::Relay::builder("shop", pool, router).backoff(base, cap).build().await?;
     /// # Ok(())
     /// # }
@@ -409,7 +409,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// use outbox::{Relay, relay::Retention};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let retention = Retention::new().delivered(Duration::from_secs(7 * 86_400));
+    /// let retention = Retention::new().delivered(Duration::from_hours(7 * 24));
     /// let relay = Relay::builder("shop", pool, router).retention(retention).build().await?;
     /// # Ok(())
     /// # }

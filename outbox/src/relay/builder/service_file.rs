@@ -44,7 +44,7 @@ impl ServiceFile {
                 text.len()
             )));
         }
-        let json = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let json = text.trim_prefix('\u{feff}');
         let problem = match serde_json::from_str::<HashMap<String, IgnoredAny>>(json) {
             Ok(members) if members.contains_key(MARKER) => return Ok(()),
             Ok(_) => format!("lacks the member `{MARKER}`"),

@@ -54,7 +54,7 @@ const TICK: Duration = Duration::from_millis(5);
 const LONGEST_BACKOFF: u32 = 5;
 
 /// An outbox that has been idle for this long frees the memory of its SQL statements.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// The state that the outboxes of one database share.
 pub(super) struct Database {

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 /// How long a reader must work before it counts as caught up without a lag of 0. This gives senders of webhooks time to retry, and
 /// a slow partition time to reach its redelivered records.
-const SETTLING: Duration = Duration::from_secs(60 * 60);
+const SETTLING: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
 pub(super) struct CaughtUp {

@@ -33,7 +33,7 @@ const BATCH: u64 = 1_000;
 /// How many ids one statement forgets, and how many such statements run between two batches.
 const PURGE_CHUNK: u64 = 2_000;
 const PURGE_CHUNKS: usize = 50;
-const PURGE_INTERVAL: Duration = Duration::from_secs(60);
+const PURGE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How long redriven records are converted before the reader is served again.
 const RECONVERT_FOR: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ const RECONVERT_FOR: Duration = Duration::from_secs(1);
 const STALL_LEASES: u32 = 4;
 
 /// How often an exclusive source records that it has caught up.
-const CAUGHT_UP_INTERVAL: Duration = Duration::from_secs(60);
+const CAUGHT_UP_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) struct Reading<'r, 't> {
     run: &'t RunContext,

@@ -25,7 +25,7 @@ pub(crate) const FIRST_WAIT: Duration = Duration::from_millis(250);
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 /// The longest wait that a handler or a broker may ask for.
-const LONGEST_ASKED: Duration = Duration::from_secs(60 * 60);
+const LONGEST_ASKED: Duration = Duration::from_hours(1);
 
 /// This many doubtful failures in a row start an outage. It is also the size of the first round of trials after one.
 const DOUBTFUL_IN_A_ROW: usize = 16;

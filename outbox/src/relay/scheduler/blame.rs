@@ -14,10 +14,10 @@ use super::evidence::{Answers, Evidence};
 const MOST: usize = 10_000;
 
 /// A message that has not failed for this long is forgotten. Another relay may have delivered it, or an operator removed it.
-const FORGET_AFTER: Duration = Duration::from_secs(10 * 60);
+const FORGET_AFTER: Duration = Duration::from_mins(10);
 
 /// Another message's failure suspends the blame for this long, unless a success follows it.
-const RECENT: Duration = Duration::from_secs(5 * 60);
+const RECENT: Duration = Duration::from_mins(5);
 
 /// The minimum time between two searches for messages to forget.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);

@@ -34,7 +34,7 @@ use crate::relay::support::locked;
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a call that has hung says something about later ones. A stuck topic without a call for this long has no messages left.
-const FORGET_AFTER: Duration = Duration::from_secs(2 * 60);
+const FORGET_AFTER: Duration = Duration::from_mins(2);
 
 /// The calls of all sinks of a relay.
 #[derive(Debug, Default)]

@@ -57,6 +57,8 @@ impl Evidence {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// The number of failures until the blame, if `failed` of `all` other messages fail after each of them.
@@ -75,7 +77,7 @@ mod tests {
     fn the_more_other_messages_fail_the_more_evidence_is_needed() {
         assert_eq!(failures_until_blamed(1, 0), Some(18));
         assert_eq!(failures_until_blamed(1_000, 0), Some(18));
-        assert!(matches!(failures_until_blamed(2, 1), Some(40..60)));
+        assert_matches!(failures_until_blamed(2, 1), Some(40..60));
         assert_eq!(failures_until_blamed(100, 99), None);
         assert_eq!(failures_until_blamed(0, 0), None);
     }

@@ -13,7 +13,7 @@ use slab::Slab;
 use tokio::time::Instant;
 
 /// The longest time for which claims pause at a stretch.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60 * 60);
+const LONGEST_PAUSE: Duration = Duration::from_hours(1);
 
 /// How long the next suspect waits for a task to finish its round. The task may be backing off.
 const LONGEST_ROUND: Duration = Duration::from_secs(1);

@@ -83,12 +83,12 @@ mod tests {
         assert_eq!((bucket.take(1, later), bucket.take(1, later)), (None, None));
         assert_eq!(bucket.take(1, later), Some(Duration::from_millis(5)));
         // The bucket does not grow beyond its size, however long it is unused.
-        assert_eq!(bucket.available(now + Duration::from_secs(3_600)), 10);
+        assert_eq!(bucket.available(now + Duration::from_hours(1)), 10);
     }
 
     #[test]
     fn a_slow_rate_lets_one_through_at_a_time() {
-        let (mut bucket, now) = tokens(10, Duration::from_secs(60));
+        let (mut bucket, now) = tokens(10, Duration::from_mins(1));
         assert_eq!((bucket.available(now), bucket.take(1, now)), (1, None));
         assert_eq!(bucket.take(1, now), Some(Duration::from_secs(6)));
         assert_eq!(bucket.take(1, now + Duration::from_secs(6)), None);

@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// They share a lane.
 const KEYS: [&str; 2] = ["", "Zoë"];

@@ -8,7 +8,7 @@ use crate::relay::support::locked;
 
 /// This many dead letters of each topic are warnings in each `PERIOD`.
 const WARNINGS: u64 = 100;
-const PERIOD: Duration = Duration::from_secs(60);
+const PERIOD: Duration = Duration::from_mins(1);
 
 /// For each topic with recent dead letters, when its period began, and how many it has had since.
 #[derive(Debug, Default)]

@@ -37,10 +37,10 @@ const LASTING: Duration = Duration::from_secs(3);
 const MOST_AHEAD: u32 = 16;
 
 /// If a topic has had no failure for this long, a single success ends its streak.
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 
 /// Minimum time between two warnings about the same topic.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// An attempt whose outcome has been recorded.
 #[derive(Debug, Clone, Copy)]

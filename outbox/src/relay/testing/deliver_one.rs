@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Nothing renews the lease, so it has to outlast any handler.
-const LEASE: Duration = Duration::from_secs(24 * 60 * 60);
+const LEASE: Duration = Duration::from_hours(24);
 
 /// The handler or sink that receives a row.
 #[derive(Clone, Copy)]

@@ -18,7 +18,7 @@ use crate::{
 const PURGES_BEFORE: u32 = 5;
 
 /// The time between two checks.
-const REMINDER: Duration = Duration::from_secs(3_600);
+const REMINDER: Duration = Duration::from_hours(1);
 
 /// A queue that has overdue rows of one kind.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -23,10 +23,10 @@ use crate::{
 };
 
 /// The longest time between two purges.
-const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
+const LONGEST_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How often a relay checks whether an inbox table has been created.
-const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
+const LOOK_FOR_INBOX: Duration = Duration::from_hours(1);
 
 /// Purges periodically, unless another relay with the same work holds the maintenance lock.
 pub(crate) async fn run(run: &RunContext, done: &CancellationToken) {

@@ -19,13 +19,13 @@ use crate::{
 };
 
 /// Maximum time between two readings of the database's clock, because the relay's own clock may drift.
-const LONGEST: Duration = Duration::from_secs(60);
+const LONGEST: Duration = Duration::from_mins(1);
 
 /// The relay closes its connection during waits that are longer than this.
 const SHORT: Duration = Duration::from_secs(5);
 
 /// A last tick that is further ahead than this is reported. Resetting it could repeat ticks, because the current time may be the wrong one.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(10 * 60);
+const CLOCK_TOLERANCE: Duration = Duration::from_mins(10);
 
 /// Publishes ticks as they become due, until `done` is cancelled.
 pub(in crate::relay) async fn run(run: &RunContext, wake: &Wake, done: &CancellationToken) {

@@ -17,10 +17,10 @@ use crate::{
 };
 
 /// The time between two checks, unless two leases are shorter.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 
 /// The warning is repeated after this time.
-const REMINDER: Duration = Duration::from_secs(3_600);
+const REMINDER: Duration = Duration::from_hours(1);
 
 pub(super) struct UnroutedWatch {
     interval: Duration,

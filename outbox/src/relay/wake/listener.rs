@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The delay before retrying a listener whose address is wrong, which is unlikely to be fixed soon.
-const WRONG_PLACE: Duration = Duration::from_secs(60);
+const WRONG_PLACE: Duration = Duration::from_mins(1);
 
 /// Listens until the relay stops.
 pub(crate) async fn run(

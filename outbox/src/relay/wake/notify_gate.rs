@@ -289,7 +289,7 @@ mod tests {
         }
     }
 
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
 
     /// Returns how many notifications arrive, `spacing` milliseconds apart, until they are turned off. Stops at 1,000.
     async fn allowed(spacing: u64, has_queue: bool) -> u32 {

@@ -25,7 +25,7 @@ const SQL: &File = sql_file!("register");
 pub(crate) const ALIVE: Duration = Duration::from_secs(30);
 
 /// A relay that has sent no heartbeat for this long is deleted from the register.
-pub(crate) const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const FORGET_AFTER: Duration = Duration::from_hours(24);
 
 /// What a relay reports about itself in a heartbeat.
 #[derive(Debug, Clone, Copy)]

@@ -12,7 +12,7 @@ use super::{Access, settings::SQL};
 use crate::store::{Session, retry::retry, row::Columns as _};
 
 /// The default retention of an inbox. Some brokers keep messages for longer, and the manual warns about that.
-pub(crate) const INBOX: Duration = Duration::from_secs(30 * 86_400);
+pub(crate) const INBOX: Duration = Duration::from_hours(30 * 24);
 
 /// In seconds. No row is older, and every database can subtract it from the current time.
 const FIFTY_YEARS: u64 = 50 * 365 * 86_400;

@@ -20,10 +20,10 @@ use crate::{
 const SQL: &File = sql_file!("traffic");
 const CLAIM: &File = sql_file!("claim");
 
-pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const MINUTE: Duration = Duration::from_mins(1);
 
 /// The length of the history.
-pub(crate) const HISTORY: Duration = Duration::from_secs(6 * 60 * 60);
+pub(crate) const HISTORY: Duration = Duration::from_hours(6);
 
 /// The count of the backlog first reads this many rows of each route. The routes that have more then share `MOST_COUNTED`.
 const FIRST_COUNTED: u64 = 100;

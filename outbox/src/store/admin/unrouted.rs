@@ -25,7 +25,7 @@ pub struct Unrouted {
 
 impl Unrouted {
     /// A deploy can leave messages without a relay for this long.
-    pub(crate) const GRACE: Duration = Duration::from_secs(180);
+    pub(crate) const GRACE: Duration = Duration::from_mins(3);
 
     /// `command` is how to call the `outbox` command for the table.
     pub(crate) fn fix(&self, command: &str) -> String {

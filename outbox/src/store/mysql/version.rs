@@ -58,7 +58,7 @@ impl Server {
             (Self::MySql, "MySQL", MYSQL)
         };
         // MariaDB may add this prefix to its version, for replicas that reject higher version numbers.
-        let numbers = text.strip_prefix("5.5.5-").unwrap_or(text);
+        let numbers = text.trim_prefix("5.5.5-");
         let mut numbers = numbers
             .split(|c: char| !c.is_ascii_digit())
             .map(|number| number.parse().unwrap_or(0));
@@ -69,7 +69,7 @@ impl Server {
             return Err(Error::config(format!(
                 "the server is {name} {}, which lacks features that the outbox needs, such as FOR UPDATE SKIP LOCKED; \
                  use {name} {major}.{minor}.{patch} or later",
-                text.strip_prefix("5.5.5-").unwrap_or(text)
+                text.trim_prefix("5.5.5-")
             )));
         }
         Ok(server)

@@ -1,6 +1,7 @@
 //! The `Idempotency-Key` middleware on every database: which responses are stored, and what a replay contains.
 
 use std::{
+    assert_matches,
     future::poll_fn,
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
@@ -307,7 +308,7 @@ async fn a_repeat_that_holds_the_lock_causes_no_409(db: Db) {
     refund(server, "a", "201").await;
     let mut open = db.begin().await;
     let repeat = REFUNDS.request("ann", "a").receive(&mut open).await;
-    assert!(matches!(repeat, Ok(Requested::Different)), "{repeat:?}");
+    assert_matches!(repeat, Ok(Requested::Different));
     assert_eq!(refund(server, "a", "201").await.status, 201);
     assert_eq!(refund(server, "a", "200").await.status, 422);
     open.rollback().await;

@@ -1,6 +1,7 @@
 //! The `Idempotency-Key` middleware under load, with impatient clients, and with uploads and secrets.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -285,10 +286,7 @@ async fn equal_requests_of_different_keys_have_different_fingerprints(db: Db) {
         assert_eq!(order(&app, key, "4821").await, ok("4821"));
         let mut tx = db.begin().await;
         let request = ORDERS.request("bob", key).fingerprint("4821");
-        assert!(matches!(
-            request.receive(&mut tx).await,
-            Ok(Requested::First)
-        ));
+        assert_matches!(request.receive(&mut tx).await, Ok(Requested::First));
         tx.commit().await;
     }
     let different = "SELECT COUNT(DISTINCT fingerprint) FROM outbox_inbox";

@@ -40,7 +40,7 @@ macro_rules! story {
 
         use crate::story::{INBOX, TEXT, is_delivered, prepare, rows};
 
-        const AN_HOUR: Duration = Duration::from_secs(3_600);
+        const AN_HOUR: Duration = Duration::from_hours(1);
         let db = $db;
         prepare(&db).await;
         let (task, outbox) = (Task::named(TEXT), Outbox::default());

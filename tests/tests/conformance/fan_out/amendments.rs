@@ -1,6 +1,6 @@
 //! A published id or a dedup key reaches all copies of a message.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use outbox::{
     Delivery, HandlerError, Publish,
@@ -143,10 +143,7 @@ async fn an_id_is_a_duplicate_while_any_copy_exists(db: Db) {
     );
     drained(&relay!(db, MAILER, team)).await;
     let again = publish(&db, &task.publication().id(id)).await.fate;
-    assert!(
-        matches!(again, Fate::Duplicate { id: found, .. } if found == id),
-        "{again:?}"
-    );
+    assert_matches!(again, Fate::Duplicate { id: found, .. } if found == id);
     drained(&relay!(db, SEARCH, team)).await;
     drained(&relay!(db, MAILER, team)).await;
     assert_eq!(team.starts(), [once(&["one"]), once(&["one"]), once(&[])]);

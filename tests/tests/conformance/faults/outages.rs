@@ -1,6 +1,6 @@
 //! The database becomes unreachable or stops responding. The relay waits, reports the problem briefly, and then continues.
 
-use std::time::Instant;
+use std::{assert_matches, time::Instant};
 
 use outbox::{Outbox, Relay, relay::Health};
 use outbox_tests::{
@@ -47,7 +47,7 @@ async fn outage(like: Db, length: std::time::Duration) {
 
     server.stop();
     tokio::time::sleep(length).await;
-    assert!(matches!(relay.health(), Health::Degraded(_)));
+    assert_matches!(relay.health(), Health::Degraded(_));
     server.start();
     eventually(
         LONG,

@@ -1,7 +1,7 @@
 //! The cases in which a message is delivered or published twice: exactly those that the README describes. The cases caused by a crash,
 //! a pause or a shutdown are covered with the other tests of those events.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use outbox::publish::Fate;
 use outbox_tests::{
@@ -139,9 +139,6 @@ async fn republishing_after_an_unacknowledged_commit_is_a_duplicate_by_id(db: Db
     let again = within(LONG, publication.publish(&mut tx)).await;
     tx.commit().await;
     let fate = again.expect("publishes").fate;
-    assert!(
-        matches!(fate, Fate::Duplicate { id, .. } if id == order),
-        "{fate:?}"
-    );
+    assert_matches!(fate, Fate::Duplicate { id, .. } if id == order);
     assert_eq!(db.count("1 = 1").await, 1);
 }

@@ -1,6 +1,7 @@
 //! The inbox: messages that arrive from another system more than once are handled once.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -179,13 +180,13 @@ async fn a_repeated_request_returns_the_stored_result(db: Db) {
         tx.commit().await;
         requested
     };
-    assert!(matches!(ask("100").await, Requested::First));
+    assert_matches!(ask("100").await, Requested::First);
     let Requested::Again(earlier) = ask("100").await else {
         panic!("it was carried out again")
     };
     let answer: Option<String> = earlier.result().expect("a text");
     assert_eq!(answer.as_deref(), Some(ANSWER));
-    assert!(matches!(ask("200").await, Requested::Different));
+    assert_matches!(ask("200").await, Requested::Different);
     let mut tx = db.begin().await;
     let unknown = BILLING.keep("ann", "key 2", &ANSWER, &mut tx).await;
     assert!(unknown.expect_err("is refused").is_invalid());
@@ -195,13 +196,13 @@ async fn a_request_in_progress_is_reported_as_running(db: Db) {
     migrated(&db).await;
     let mut first = db.begin().await;
     let requested = BILLING.request("ann", "key").receive(&mut first).await;
-    assert!(matches!(requested, Ok(Requested::First)));
+    assert_matches!(requested, Ok(Requested::First));
     let mut second = db.begin().await;
     let requested = BILLING.request("ann", "key").receive(&mut second).await;
-    assert!(matches!(requested, Ok(Requested::Running)));
+    assert_matches!(requested, Ok(Requested::Running));
     // That transaction is still usable, and other requests are not blocked.
     let requested = BILLING.request("ann", "another").receive(&mut second).await;
-    assert!(matches!(requested, Ok(Requested::First)));
+    assert_matches!(requested, Ok(Requested::First));
 }
 
 async fn each_client_has_its_own_keys(db: Db) {
@@ -252,13 +253,13 @@ async fn a_request_that_was_stored_without_a_client_is_neither_run_nor_replayed(
             .is_first()
     );
     let same = BILLING.request("ann", "key").receive(&mut tx).await;
-    assert!(matches!(same, Ok(Requested::Running)), "{same:?}");
+    assert_matches!(same, Ok(Requested::Running));
     let other = BILLING
         .request("ann", "key")
         .fingerprint("other")
         .receive(&mut tx)
         .await;
-    assert!(matches!(other, Ok(Requested::First)), "{other:?}");
+    assert_matches!(other, Ok(Requested::First));
 }
 
 async fn versions_are_compared_as_numbers(db: Db) {
@@ -407,10 +408,7 @@ async fn the_inbox_detects_an_older_message_of_a_key(db: Db) {
     }
     // Keys do not collide with message ids in the inbox.
     let mut tx = db.begin().await;
-    assert!(matches!(
-        BILLING.receive("a", &mut tx).await,
-        Ok(Received::First)
-    ));
+    assert_matches!(BILLING.receive("a", &mut tx).await, Ok(Received::First));
 }
 
 async fn a_relay_purges_old_inbox_entries(db: Db) {

@@ -1,6 +1,7 @@
 //! `HandlerError::postpone`: waiting is not failing.
 
 use std::{
+    assert_matches,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
@@ -58,15 +59,12 @@ async fn postponements_use_no_attempt_and_keep_earlier_errors(db: Db) {
         .deliver_one(id)
         .await
         .expect("runs");
-    assert!(matches!(outcome, Outcome::Failed { .. }), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Failed { .. });
     let kit = Kit::new(relay!(db, MIXED, postponing(4, HOUR); max_attempts(2)));
     for _ in 0..4 {
         kit.advance(HOUR).await.expect("advances");
         let outcome = kit.deliver_one(id).await.expect("runs");
-        assert!(
-            matches!(&outcome, Outcome::Postponed { reason, due_in } if reason == "not ready" && *due_in > HOUR / 2),
-            "{outcome:?}"
-        );
+        assert_matches!(&outcome, Outcome::Postponed { reason, due_in } if reason == "not ready" && *due_in > HOUR / 2);
     }
     let stored = row(&db, id).await;
     assert_eq!(stored.attempts, 1);

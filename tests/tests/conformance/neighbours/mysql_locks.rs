@@ -1,6 +1,6 @@
 //! What a publisher locks on MySQL and MariaDB. Each of the manual's statements about that has a test here, or in `dedup_races`.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use outbox::{
     Delivery, State,
@@ -137,10 +137,7 @@ async fn changing_a_message_by_its_key_blocks_no_other_publisher(db: Db) {
     for level in LEVELS {
         let mut tx = begin_at(&db, level).await;
         let replaced = task.publication().replace("key", &mut tx).await;
-        assert!(matches!(
-            replaced,
-            Ok(outbox::publish::Replacement::Replaced { .. })
-        ));
+        assert_matches!(replaced, Ok(outbox::publish::Replacement::Replaced { .. }));
         assert!(!blocks_others(&db).await, "replacing at {level}");
         let moved = outbox.reschedule(by_key(), HARDLY_EVER, &mut tx).await;
         assert_eq!(moved.expect("reschedules"), Rescheduling::Rescheduled);

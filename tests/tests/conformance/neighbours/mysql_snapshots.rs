@@ -1,7 +1,7 @@
 //! Dedup keys and the snapshot of the application's transaction. With `innodb_snapshot_isolation`, MariaDB fails a transaction that
 //! locks a row which is newer than its snapshot. These applications never read, so only the library could start one.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use futures_util::future::join_all;
 use outbox::{
@@ -74,7 +74,7 @@ async fn a_request_that_waits_for_its_dedup_key_gets_a_duplicate(db: Db) {
 
 async fn a_request_that_waits_for_its_dedup_key_replaces_the_message(db: Db) {
     let replacement = lose_race(&db, async |tx| replace(&db, "key", tx).await).await;
-    assert!(matches!(replacement, Replacement::Replaced { .. }));
+    assert_matches!(replacement, Replacement::Replaced { .. });
 }
 
 async fn no_request_fails_if_all_clients_publish_the_same_keys(db: Db) {

@@ -1,6 +1,6 @@
 //! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use outbox::operator::{Correction, Erased, MessageRef, Standing};
 use outbox_tests::{
@@ -120,7 +120,7 @@ async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
     assert_eq!(row(&db, other).await.key.as_deref(), Some("bob"));
     let note = each!(db, pool => db.outbox().story(pool, discarded).await);
     let note = note.expect("a story").expect("the note is there");
-    assert!(matches!(note.standing, Standing::Discarded { reason, .. } if reason == "no use"));
+    assert_matches!(note.standing, Standing::Discarded { reason, .. } if reason == "no use");
     let again = erase(&db, true, false).await;
     assert_eq!(again, Erased::default());
     let entries = each!(db, pool => db.outbox().journal(pool).limit(1).list().await);
@@ -139,7 +139,7 @@ async fn erase_keeps_pending_messages_unless_asked(db: Db) {
     assert!(db.row(waits).await.is_none());
     let story = each!(db, pool => db.outbox().story(pool, waits).await);
     let story = story.expect("a story").expect("there is a note");
-    assert!(matches!(story.standing, Standing::Discarded { .. }));
+    assert_matches!(story.standing, Standing::Discarded { .. });
 }
 
 async fn a_short_key_erases_only_the_journal_entries_that_name_it(db: Db) {

@@ -1,6 +1,9 @@
 //! The message history: a message's status, the reason for it, and how to find the message.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use outbox::{
     HandlerError,
@@ -109,7 +112,7 @@ async fn message_history_reports_the_current_state(db: Db) {
         (&*failing.topic, failing.key.as_deref()),
         (TASK, Some("fails"))
     );
-    assert!(matches!(standing(&db, dies).await, Standing::Dead { at } if is_about_now(at)));
+    assert_matches!(standing(&db, dies).await, Standing::Dead { at } if is_about_now(at));
     assert!(
         story(&db, plain).await.is_none(),
         "it was delivered and deleted"
@@ -137,9 +140,7 @@ async fn a_running_message_names_its_relay(db: Db) {
         }
     });
     let abandoned = insert_expired(&db, "abandoned").await;
-    assert!(
-        matches!(standing(&db, abandoned).await, Standing::Abandoned { since } if is_about_now(since))
-    );
+    assert_matches!(standing(&db, abandoned).await, Standing::Abandoned { since } if is_about_now(since));
     db.execute("DELETE FROM outbox").await;
 
     let idle = relay!(db, OTHER_TASKS, Recorder::succeeding()).spawn();

@@ -1,6 +1,9 @@
 //! Statistics and message histories of topics that are ordered or have subscribers.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use outbox::{
     HandlerError,
@@ -125,10 +128,7 @@ async fn a_delayed_message_of_a_topic_with_subscribers_is_scheduled(db: Db) {
     let id = insert(&db, "later", &[("available_at", &db.ahead(secs(3_600)))]).await;
     has_a_live_relay(&db).await;
     let standing = standing(&db, id).await;
-    assert!(
-        matches!(standing, Standing::Scheduled { .. }),
-        "{standing:?}"
-    );
+    assert_matches!(standing, Standing::Scheduled { .. });
     relay.shutdown().await.expect("stops");
 }
 
@@ -179,10 +179,7 @@ async fn a_blocked_key_is_counted_once_and_names_its_failed_message(db: Db) {
     has_a_live_relay(&db).await;
     let failing = standing(&db, first).await;
     let later = SystemTime::now() + secs(3_000);
-    assert!(
-        matches!(failing, Standing::Failing { until } if until > later),
-        "{failing:?}"
-    );
+    assert_matches!(failing, Standing::Failing { until } if until > later);
     relay.shutdown().await.expect("stops");
 
     // The failed message has a later version than the message behind it.

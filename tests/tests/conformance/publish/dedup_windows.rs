@@ -1,6 +1,9 @@
 //! Dedup windows: an id or a dedup key is remembered after the delivery, without the payload.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use outbox::{
     Delivery, HandlerError, Router, State,
@@ -77,10 +80,7 @@ async fn an_id_and_a_key_are_remembered_until_the_window_ends(db: Db) {
     let story = each!(db, pool => db.outbox().story(pool, id).await);
     let standing = story.expect("reads").expect("it is there").standing;
     let is_tomorrow = |until| until > SystemTime::now() + DAY / 2;
-    assert!(
-        matches!(standing, Standing::Remembered { until } if is_tomorrow(until)),
-        "{standing:?}"
-    );
+    assert_matches!(standing, Standing::Remembered { until } if is_tomorrow(until));
     assert_eq!(duplicates().await, [true, true, false]);
 
     kit.advance(secs(7_200)).await.expect("advances");

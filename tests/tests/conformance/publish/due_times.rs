@@ -72,7 +72,7 @@ async fn excessive_delays_are_rejected(db: Db) {
         let error = attempt.expect_err("no time type holds this");
         assert!(error.is_config(), "{error}");
     }
-    let century = Duration::from_secs(99 * 365 * 24 * 60 * 60);
+    let century = Duration::from_hours(99 * 365 * 24);
     let kept = task
         .publication()
         .delay(century)

@@ -1,6 +1,9 @@
 //! How the options of the application's connections affect the library's calls.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    assert_matches,
+    time::{Duration, SystemTime},
+};
 
 use outbox::{
     operator::{MessageRef, Rescheduling},
@@ -42,10 +45,7 @@ async fn results_do_not_depend_on_the_found_rows_option(db: Db) {
             tx.commit().await;
         }
     }
-    assert!(matches!(
-        app.publish(&task).await.fate,
-        Fate::Duplicate { .. }
-    ));
+    assert_matches!(app.publish(&task).await.fate, Fate::Duplicate { .. });
 
     let dead = insert(&db, "dead", &[("state", "'dead'")]).await;
     each!(app, pool => {

@@ -98,7 +98,7 @@ async fn a_batch_mixes_types_and_options(db: Db) {
         .outbox()
         .publish_all(
             [
-                task.publication().delay(Duration::from_secs(600)),
+                task.publication().delay(Duration::from_mins(10)),
                 errand.publication().id(id).key("k").header("h", "v"),
                 task.publication().dedup_key("once", Duration::ZERO),
                 task.publication().dedup_key("once", Duration::ZERO),
@@ -215,7 +215,7 @@ async fn shutdown_without_grace_releases_messages_that_have_not_started(db: Db) 
     db.publish_all(&Task::numbered(6)).await;
     let running = relay!(
         db, TASKS, recorder;
-        concurrency(2), prefetch(6), grace(Duration::ZERO), lease(Duration::from_secs(600))
+        concurrency(2), prefetch(6), grace(Duration::ZERO), lease(Duration::from_mins(10))
     )
     .spawn();
     recorder.started(2).await;

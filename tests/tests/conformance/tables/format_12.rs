@@ -1,6 +1,6 @@
 //! The tables that the release with format 12 wrote. They add an order group, a dedup window and a source to those of format 6.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use outbox::{
     State,
@@ -93,7 +93,7 @@ pub(super) async fn delivers_everything(db: Db) {
             &receipt.publication().dedup_key("r-1", Duration::ZERO),
         )
         .await;
-    assert!(matches!(again.fate, Fate::Duplicate { .. }));
+    assert_matches!(again.fate, Fate::Duplicate { .. });
 
     let app = App {
         seen: Seen::default(),

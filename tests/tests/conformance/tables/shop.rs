@@ -1,6 +1,7 @@
 //! The service whose messages are in the released tables of format 6 and later.
 
 use std::{
+    assert_matches,
     collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
@@ -130,7 +131,7 @@ pub(super) async fn delivers_everything(db: &Db) {
         .to(&outbox)
         .dedup_key("k-ann", Duration::ZERO);
     let published = publication.publish(&mut tx).await.expect("publishes");
-    assert!(matches!(published.fate, Fate::Duplicate { .. }));
+    assert_matches!(published.fate, Fate::Duplicate { .. });
     tx.commit().await;
     let who = "fails".to_owned();
     db.publish(&AccountChanged { who, n: 6 }).await;

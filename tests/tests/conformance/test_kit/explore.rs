@@ -1,6 +1,9 @@
 //! Which schedules `testing::explore` tries, and how it ends.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    assert_matches,
+    sync::{Arc, Mutex},
+};
 
 use outbox::{
     Delivery, HandlerError, Relay, Router, State,
@@ -285,10 +288,7 @@ async fn an_unstable_observation_is_not_blamed_on_a_schedule(db: Db) {
         let mut runs = 0..;
         let clock = async |_| runs.next() < Some(stable_runs);
         let result = testing::explore(async || start_with(&db, &unordered("a")).await, clock).await;
-        assert!(
-            matches!(result, Err(ExploreError::Unstable { .. })),
-            "{result:?}"
-        );
+        assert_matches!(result, Err(ExploreError::Unstable { .. }));
     }
 }
 

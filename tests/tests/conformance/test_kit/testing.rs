@@ -1,6 +1,7 @@
 //! The test kit: delivering messages and advancing time in a user's own tests.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -91,7 +92,7 @@ async fn another_outbox_has_a_kit_of_its_own(db: Db) {
 
     let recorder = Recorder::succeeding();
     let kit = Kit::new(relay!(db, ALL, recorder; outbox(&outbox)));
-    assert!(matches!(one(&kit, id).await, Outcome::NotDue { .. }));
+    assert_matches!(one(&kit, id).await, Outcome::NotDue { .. });
     advance(&kit, secs(60)).await;
     assert_eq!(one(&kit, id).await, Outcome::Delivered);
     assert_eq!(recorder.starts(id), 1);
@@ -423,7 +424,7 @@ async fn a_message_is_delivered_twice(db: Db) {
     // If nothing was delivered, no lease is lost, either now or later.
     let task = Task::named("later");
     let id = db.publish(&task.publication().delay(secs(60))).await.id;
-    assert!(matches!(twice(id).await, Outcome::NotDue { .. }));
+    assert_matches!(twice(id).await, Outcome::NotDue { .. });
     advance(&kit, secs(60)).await;
     assert_eq!(one(&kit, id).await, Outcome::Delivered);
 }

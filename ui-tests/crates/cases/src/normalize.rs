@@ -85,7 +85,7 @@ impl Places<'_> {
 
 /// What ends each run of the compiler, and where it puts long names of types.
 fn is_noise(line: &str) -> bool {
-    let line = line.strip_prefix("= note: ").unwrap_or(line);
+    let line = line.trim_prefix("= note: ");
     [
         "error: aborting due to ",
         "For more information about ",

@@ -33,7 +33,7 @@ use crate::{
 const SUSPENSION: Duration = Duration::from_secs(5);
 
 /// The same after a failure that is likely to recur, and that restarts lanes each time.
-const LONG_SUSPENSION: Duration = Duration::from_secs(60);
+const LONG_SUSPENSION: Duration = Duration::from_mins(1);
 
 /// After a claim that needed a merge, the cheaper statement is skipped for this long.
 const MERGING_FOR: Duration = Duration::from_millis(200);

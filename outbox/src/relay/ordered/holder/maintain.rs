@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// How long a statement for many topics is avoided after a timeout. Repeating it before each claim could stop all of them.
-const AVOIDED_FOR: Duration = Duration::from_secs(60);
+const AVOIDED_FOR: Duration = Duration::from_mins(1);
 
 impl LaneHolder<'_> {
     /// Maintains the topics whose last statements have succeeded. Returns `None` if each has to do that separately.

@@ -39,7 +39,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a topic stops following its leader after the leader's holder has refused a lane, as a relay does that serves only
 /// some topics of the group.
-const UNALIGNED_FOR: Duration = Duration::from_secs(600);
+const UNALIGNED_FOR: Duration = Duration::from_mins(10);
 
 /// What the division of a topic's lanes depends on, apart from the holds.
 pub(in crate::relay::ordered) struct TopicFacts {

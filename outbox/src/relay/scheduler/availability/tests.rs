@@ -70,7 +70,7 @@ fn each_wait_is_twice_as_long_up_to_a_limit() {
 #[test]
 fn a_broker_may_ask_for_a_longer_wait() {
     let availability = Arc::new(Availability::default());
-    let minute = Duration::from_secs(60);
+    let minute = Duration::from_mins(1);
     let first = admitted(&availability);
     assert_eq!(availability.missing(&first, Uuid::new_v4(), minute), minute);
     waited(&availability);

@@ -51,7 +51,7 @@ use crate::{
 const SEVERAL: usize = 4;
 
 /// Failures and unread versions are forgotten after this time, unless they recur.
-const FORGET_AFTER: Duration = Duration::from_secs(600);
+const FORGET_AFTER: Duration = Duration::from_mins(10);
 
 /// How long a lane stays declined after the relay last met the reason for it.
 const DECLINED_FOR: Duration = Duration::from_secs(20);

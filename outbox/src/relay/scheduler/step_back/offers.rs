@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 ///
 /// After other offers the time is only `DECLINED_FOR`. A sound relay offers lanes too, for bad messages. If it avoided them for minutes, it
 /// would have no head start on two broken relays that pass a lane back and forth, and they would use up a good message's attempts.
-const AVOIDED_AFTER_OUTAGE: Duration = Duration::from_secs(300);
+const AVOIDED_AFTER_OUTAGE: Duration = Duration::from_mins(5);
 
 #[derive(Debug)]
 pub(super) struct Offers {

@@ -17,7 +17,7 @@ const MOST_REMEMBERED: usize = 1_000;
 pub(super) const ONSET: Duration = Duration::from_secs(1);
 
 /// The wait before the first trial, which doubles up to the second value.
-const TRIAL_WAITS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(120)];
+const TRIAL_WAITS: [Duration; 2] = [Duration::from_secs(5), Duration::from_mins(2)];
 
 /// The pause between two trials while the first one has no outcome.
 const BETWEEN_TRIALS: Duration = Duration::from_secs(1);
