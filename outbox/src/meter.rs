@@ -172,10 +172,9 @@ impl Drop for Handling {
 pub(crate) fn backlog(stats: &Stats, place: &str) {
     #[cfg(feature = "metrics-0_25")]
     {
-        use std::{
-            collections::{BTreeMap, BTreeSet},
-            sync::{Mutex, PoisonError},
-        };
+        use std::collections::{BTreeMap, BTreeSet};
+
+        use parking_lot::Mutex;
 
         type Keys = BTreeSet<(&'static str, Labels)>;
         /// For each outbox, the series that the last update has set.
@@ -188,7 +187,7 @@ pub(crate) fn backlog(stats: &Stats, place: &str) {
                 series.insert((gauge.name, labels));
             }
         }
-        let mut set = SET.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut set = SET.lock();
         let before = set.entry(place.to_owned()).or_default();
         // The series of a route without rows, or of a source that is gone, would keep their last values, and alerts would never clear.
         for (name, labels) in before.difference(&series) {

@@ -1,10 +1,11 @@
 //! A producer that is replaced after a fatal error, or after records have timed out.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig,
     error::{KafkaError, RDKafkaErrorCode as Code},
@@ -48,7 +49,7 @@ impl Producer {
     }
 
     pub(crate) fn current(&self) -> Result<Arc<FutureProducer>, KafkaError> {
-        let mut state = self.locked();
+        let mut state = self.state.lock();
         if let Some(producer) = &state.current {
             return Ok(Arc::clone(producer));
         }
@@ -57,7 +58,8 @@ impl Producer {
 
     /// Stops using this producer, unless another call has already replaced it.
     pub(crate) fn discard(&self, failed: &Arc<FutureProducer>) {
-        self.locked()
+        self.state
+            .lock()
             .current
             .take_if(|current| Arc::ptr_eq(current, failed));
     }
@@ -70,7 +72,7 @@ impl Producer {
     /// The new producer must first reach the cluster. It knows only the bootstrap servers, which may be the very brokers that are down,
     /// while the old one still delivers other topics to the rest.
     pub(crate) fn renew(self: &Arc<Self>, old: &Arc<FutureProducer>, topic: &str) {
-        let mut state = self.locked();
+        let mut state = self.state.lock();
         if !state.is_current(old)
             || state
                 .renewed_at
@@ -90,7 +92,7 @@ impl Producer {
             return;
         }
         {
-            let mut state = self.locked();
+            let mut state = self.state.lock();
             if !state.is_current(old) {
                 return;
             }
@@ -104,11 +106,6 @@ impl Producer {
 
     fn create(&self) -> Result<FutureProducer, KafkaError> {
         self.config.create_with_context(self.context.clone())
-    }
-
-    /// No code panics while holding this lock.
-    fn locked(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,16 +3,13 @@
 //! A stream with interest retention keeps a message only for the consumers that exist when it arrives. The sink sends nothing to a subject
 //! before it has a first answer, and repeats the question while it sends.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_nats::jetstream::{
     Context, ErrorCode, context::RequestErrorKind, response::Response, stream::RetentionPolicy,
 };
 use outbox::HandlerError;
+use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -99,7 +96,7 @@ impl Interest {
     ) -> Result<(), HandlerError> {
         let known = {
             // No code panics while holding this lock.
-            let mut subjects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut subjects = self.0.lock();
             Arc::clone(subjects.entry(subject.to_owned()).or_default())
         };
         // The limit includes the wait for the lock, so that the calls of one subject do not add up their waits during an outage.

@@ -6,11 +6,7 @@ mod source;
 mod subject;
 
 use std::{
-    collections::HashMap,
-    error::Error as _,
-    fmt, iter,
-    str::FromStr as _,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    collections::HashMap, error::Error as _, fmt, iter, str::FromStr as _, sync::Arc,
     time::Duration,
 };
 
@@ -31,6 +27,7 @@ use outbox::{
     HandlerError,
     sink::{Outgoing, SendsBytes, Sink},
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use self::interest::Interest;
@@ -220,7 +217,7 @@ impl Sink for Nats {
 
 impl Nats {
     fn streams(&self) -> MutexGuard<'_, HashMap<String, String>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+        self.streams.lock()
     }
 
     fn is_connected(&self) -> bool {

@@ -12,13 +12,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use lapin::options::ConfirmSelectOptions;
+use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
@@ -82,7 +83,7 @@ impl Shared {
 
     /// Returns the latest attempt to connect, or a new one if its result is of no use.
     fn attempt(&self) -> Arc<Attempt> {
-        let mut attempt = locked(&self.0);
+        let mut attempt = self.0.lock();
         if attempt
             .get()
             .is_some_and(|opened| !opened.as_ref().is_ok_and(|it| it.is_kept()))
@@ -124,7 +125,7 @@ impl Connection {
             connection: Arc::clone(self),
             is_finished: false,
         };
-        let idle = locked(&self.idle).pop();
+        let idle = self.idle.lock().pop();
         let amqp = match idle.filter(|channel| channel.status().connected()) {
             Some(channel) => channel,
             None => self
@@ -185,12 +186,7 @@ impl Channel {
     pub(crate) fn release(mut self) {
         if self.amqp.status().connected() {
             self.of.is_finished = true;
-            locked(&self.of.connection.idle).push(self.amqp);
+            self.of.connection.idle.lock().push(self.amqp);
         }
     }
-}
-
-/// No code panics while holding one of these locks.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,13 +1,10 @@
 //! The connection that all batches share. It is replaced when it fails.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::try_join;
 use outbox::HandlerError;
+use parking_lot::{Mutex, MutexGuard};
 use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
 use tokio::{sync::OnceCell, time::timeout};
 
@@ -104,7 +101,7 @@ impl Shared {
         allowed: Allowed,
     ) -> Result<MultiplexedConnection, HandlerError> {
         let ready = self.get().await.map_err(classify)?;
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         match (ready.settings, &*known) {
             (Ok(settings), _) => known.insert(settings).check(allowed)?,
             (Err(_), Some(settings)) => settings.check(allowed)?,
@@ -161,7 +158,7 @@ impl Shared {
 
     /// No code panics while holding this lock.
     fn current(&self) -> MutexGuard<'_, Arc<Attempt>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 }
 

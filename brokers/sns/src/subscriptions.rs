@@ -1,13 +1,10 @@
 //! Finds out whether an SNS topic has a subscription. Without one, SNS acknowledges a message and discards it.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use aws_sdk_sns::Client;
 use outbox::HandlerError;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::check::check;
@@ -33,7 +30,7 @@ impl Subscriptions {
     pub(crate) async fn check(&self, client: &Client, arn: &str) -> Result<(), HandlerError> {
         let topic = {
             // No code panics while holding this lock.
-            let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut topics = self.0.lock();
             Arc::clone(topics.entry(arn.to_owned()).or_default())
         };
         let mut known = topic.lock().await;

@@ -3,12 +3,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use outbox::{__private::Expires, sink::Outgoing};
 use outbox_generate::Message;
+use parking_lot::Mutex;
 
 use super::config::Config;
 use crate::{commands::schema_files, failure::Failure};
@@ -72,11 +73,7 @@ impl Schemas {
             .messages
             .get(topic)
             .and_then(|versions| versions.get(&version));
-        if self
-            .seen
-            .lock()
-            .is_ok_and(|mut seen| seen.insert((topic, version)))
-        {
+        if self.seen.lock().insert((topic, version)) {
             match schema {
                 Some(schema) => schema
                     .unchecked()

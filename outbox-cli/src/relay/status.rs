@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::SystemTime,
@@ -11,6 +11,7 @@ use std::{
 use axum::{Json, Router, http::StatusCode, response::IntoResponse, routing::get};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use outbox::{Relay, relay::Health, sink::Forwards};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -56,7 +57,7 @@ impl Status {
 
     /// Sets the relay whose health is reported.
     pub(crate) fn runs(&self, relay: Option<Relay<Forwards<Destination>>>) {
-        *locked(&self.relay) = relay;
+        *self.relay.lock() = relay;
     }
 
     pub(crate) fn scanned(&self, has_answered: bool) {
@@ -97,7 +98,7 @@ impl Status {
     fn ready(&self) -> impl IntoResponse + use<> {
         let is_ready = self.has_scanned.load(Ordering::Relaxed)
             && !self.is_stopping.load(Ordering::Relaxed)
-            && locked(&self.relay).as_ref().is_none_or(Relay::is_ready);
+            && self.relay.lock().as_ref().is_none_or(Relay::is_ready);
         let code = if is_ready {
             StatusCode::OK
         } else {
@@ -108,7 +109,7 @@ impl Status {
 
     /// Returns 503 only if the relay has stopped. A relay whose broker is unavailable keeps retrying, and needs no restart.
     fn health(&self) -> impl IntoResponse + use<> {
-        let (health, failing, sources) = match &*locked(&self.relay) {
+        let (health, failing, sources) = match &*self.relay.lock() {
             Some(relay) => (relay.health(), relay.failing(), relay.sources()),
             None => (Health::Live, Vec::new(), Vec::new()),
         };
@@ -123,7 +124,7 @@ impl Status {
                 .collect(),
             _ => Vec::new(),
         };
-        if let Some((why, since)) = &*locked(&self.looking) {
+        if let Some((why, since)) = &*self.looking.lock() {
             troubles.push(self.trouble("looking for new topics", why, *since));
         }
         let status = if troubles.is_empty() {
@@ -162,13 +163,9 @@ impl Status {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Sets or ends a trouble. Returns its text if it has just begun.
 fn note(trouble: &Mutex<Option<(String, SystemTime)>>, why: Option<String>) -> Option<String> {
-    let mut trouble = locked(trouble);
+    let mut trouble = trouble.lock();
     let since = trouble.take().map(|(_, since)| since);
     *trouble = why
         .clone()

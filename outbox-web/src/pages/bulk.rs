@@ -1,10 +1,6 @@
 //! Bulk redrive, discard and retry: the confirmation page, the operation itself, and its progress page.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use axum::{
     Extension,
@@ -18,6 +14,7 @@ use outbox::{
     operator::{Bulk, Plan, Progress},
 };
 use outbox_text::thousands;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -126,13 +123,13 @@ impl Ended {
     const KEPT: usize = 100;
 
     fn add(&self, entry: Uuid) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         entries.push_front(entry);
         entries.truncate(Self::KEPT);
     }
 
     fn contains(&self, entry: Uuid) -> bool {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         entries.contains(&entry)
     }
 }

@@ -3,11 +3,12 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 /// One lease, shared by the relay and the handler. Cheap to clone.
@@ -66,12 +67,12 @@ impl Lease {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        *self.locked()
+        *self.held().deadline.lock()
     }
 
     /// Extends the deadline, and never shortens it. An expired lease stays expired, because its handler has already been notified.
     pub(crate) fn extend(&self, deadline: Instant) {
-        let mut current = self.locked();
+        let mut current = self.held().deadline.lock();
         if *current > Instant::now() {
             *current = deadline.max(*current);
         }
@@ -119,14 +120,6 @@ impl Lease {
                 () = tokio::time::sleep_until(self.deadline()) => {}
             }
         }
-    }
-
-    /// No code panics while holding this lock.
-    fn locked(&self) -> MutexGuard<'_, Instant> {
-        self.held()
-            .deadline
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,11 +3,12 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
+use parking_lot::Mutex;
 use sqlx::Pool;
 
 /// The handlers of one relay that have called [`Delivery::begin`](super::Delivery::begin).
@@ -44,7 +45,7 @@ impl PoolUser {
         // Clones of a pool share their options, so the address identifies the pool.
         let address = std::ptr::from_ref(pool.options()).addr();
         let concurrency = {
-            let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pools = pools.lock();
             let handlers = pools.entry(address).or_default();
             handlers.insert(
                 self.handler,

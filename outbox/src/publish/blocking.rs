@@ -3,9 +3,11 @@
 use std::{
     fmt,
     future::poll_fn,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
+
+use parking_lot::Mutex;
 
 use super::{Enlisted, Publishing, Sqlx};
 use crate::{
@@ -117,8 +119,8 @@ enum Asked {
 }
 
 impl Asking {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Asked> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Asked> {
+        self.0.lock()
     }
 }
 

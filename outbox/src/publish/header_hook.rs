@@ -3,8 +3,10 @@
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
+
+use parking_lot::RwLock;
 
 use crate::Error;
 
@@ -29,7 +31,7 @@ static HOOK: RwLock<Option<Hook>> = RwLock::new(None);
 /// });
 /// ```
 pub fn set_header_hook(hook: impl Fn(&mut NewHeaders) + Send + Sync + 'static) {
-    *HOOK.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(hook));
+    *HOOK.write() = Some(Arc::new(hook));
 }
 
 /// The headers that a hook adds to one message. See [`set_header_hook`].
@@ -55,7 +57,7 @@ pub(super) fn inject(
     topic: &'static str,
     headers: &mut BTreeMap<String, String>,
 ) -> Result<(), Error> {
-    let Some(hook) = HOOK.read().unwrap_or_else(PoisonError::into_inner).clone() else {
+    let Some(hook) = HOOK.read().clone() else {
         return Ok(());
     };
     let mut new = NewHeaders {

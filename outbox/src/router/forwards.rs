@@ -4,8 +4,9 @@ use std::{
     collections::{BTreeSet, HashSet},
     fmt,
     ops::RangeInclusive,
-    sync::{Mutex, PoisonError},
 };
+
+use parking_lot::Mutex;
 
 use super::{AnyEntry, forward::Forward};
 use crate::{
@@ -141,7 +142,7 @@ impl<K: Sink> Forwards<K> {
 /// Interns a string: each distinct value is leaked once and reused afterwards.
 pub(crate) fn kept(topic: &str) -> &'static str {
     static KEPT: Mutex<Option<HashSet<&'static str>>> = Mutex::new(None);
-    let mut all = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut all = KEPT.lock();
     let all = all.get_or_insert_default();
     if let Some(kept) = all.get(topic) {
         return kept;

@@ -2,11 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
+
+use parking_lot::Mutex;
 
 use super::Outgoing;
 use crate::{
@@ -73,12 +72,7 @@ impl Outgoing {
         if let omitted @ 1.. = removed + skipped.load(Relaxed) {
             meter::omitted_headers(topic, omitted);
         }
-        if removed > 0
-            && WARNED
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(topic)
-        {
+        if removed > 0 && WARNED.lock().insert(topic) {
             tracing::warn!(topic, id = %self.id(), "headers were left out, because the destination refuses their size; further cases are only counted");
         }
     }

@@ -3,10 +3,9 @@
 //! The checkpoint is kept in the column `position` of the source's row, with one line `part/value` for each part. The position of a
 //! Redis entry, which releases up to 0.1.5 keep there, is therefore a checkpoint with one part.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// How far the database has stored a source's records. Cheap to clone.
 ///
@@ -122,7 +121,7 @@ impl Checkpoint {
 
     /// No code panics while holding this lock.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,18 +1,14 @@
 //! Credentials that the application supplies for each new connection.
 
 use std::{
-    error::Error as StdError,
-    fmt, io,
-    panic::AssertUnwindSafe,
-    pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    error::Error as StdError, fmt, io, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration,
 };
 
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, join_all, select_ok},
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
 /// The credentials for one new connection. See [`with_credentials`](crate::with_credentials).
@@ -237,10 +233,7 @@ impl Provider {
     }
 
     fn answers(&self) -> MutexGuard<'_, Answers> {
-        self.0
-            .answers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0.answers.lock()
     }
 
     /// A failure counts as an I/O error, so that a relay retries as it does for an unreachable server.

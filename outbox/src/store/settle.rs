@@ -1,11 +1,9 @@
 //! Renewing the lease of a claimed row, and settling the row when its claim ends.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -110,7 +108,7 @@ impl CommitReport {
     }
 
     pub(crate) fn send(&self, committed: bool) {
-        let commit_report = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let commit_report = self.0.lock().take();
         // The waiting task may have been stopped.
         let _ = commit_report.map(|commit_report| commit_report.send(committed));
     }

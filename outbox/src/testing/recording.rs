@@ -3,10 +3,11 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
 };
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::{
@@ -52,7 +53,7 @@ impl Recording {
     /// Returns all recorded messages, in the order in which they were sent.
     #[must_use]
     pub fn sent(&self) -> Vec<Sent> {
-        locked(&self.0).clone()
+        self.0.lock().clone()
     }
 
     /// Returns the recorded messages of type `M`, in the order in which they were sent.
@@ -86,7 +87,7 @@ impl Recording {
 
     fn take(&self, messages: Vec<Outgoing>) {
         for message in messages {
-            locked(&self.0).push(Sent {
+            self.0.lock().push(Sent {
                 id: message.id(),
                 topic: message.topic(),
                 version: message.version(),
@@ -100,7 +101,7 @@ impl Recording {
 
     /// Replaces the sinks of these entries with this recording, for relays that use this state.
     fn replace_sinks(&self, state: &AnyState, entries: &mut [AnyEntry]) {
-        locked(&RECORDINGS).insert(state.address(), self.clone());
+        RECORDINGS.lock().insert(state.address(), self.clone());
         for entry in entries {
             if let Work::Many(Callee::Sink(exit)) = entry.work {
                 entry.work = Work::Many(Callee::Sink(Exit {
@@ -119,7 +120,7 @@ impl Recording {
 static RECORDINGS: LazyLock<Mutex<HashMap<usize, Recording>>> = LazyLock::new(Mutex::default);
 
 fn record(state: &AnyState, _: usize, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
-    let recording = locked(&RECORDINGS).get(&state.address()).cloned();
+    let recording = RECORDINGS.lock().get(&state.address()).cloned();
     Box::pin(async move {
         if let Some(recording) = recording {
             recording.take(messages);
@@ -161,8 +162,4 @@ impl fmt::Debug for Recording {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Recording").field(&self.sent()).finish()
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

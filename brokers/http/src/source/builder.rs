@@ -1,15 +1,11 @@
 //! Configuration of the source: secrets, limits and stored headers.
 
 use std::{
-    any::TypeId,
-    collections::BTreeMap,
-    fmt,
-    panic::AssertUnwindSafe,
-    sync::{Arc, Mutex},
-    time::Duration,
+    any::TypeId, collections::BTreeMap, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration,
 };
 
 use outbox::source::{Location, Options};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{

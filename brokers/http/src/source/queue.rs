@@ -3,13 +3,14 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use outbox::source::{Reader, Record, SourceError};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 /// Maximum number of requests that wait for one reader.
@@ -91,7 +92,7 @@ impl Queues {
 
     fn current(&self) -> MutexGuard<'_, Vec<Queue>> {
         // No code panics while holding this lock.
-        let mut queues = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.open.lock();
         queues.retain(|queue| !queue.requests.is_closed());
         queues
     }

@@ -2,12 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use axum::http::{HeaderMap, StatusCode};
 use outbox::source::count_webhooks;
+use parking_lot::Mutex;
 
 use super::scheme::Rejection;
 
@@ -167,10 +167,7 @@ impl Reporter {
         } else {
             LOG_INTERVAL
         };
-        let mut by_reason = self
-            .by_reason
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut by_reason = self.by_reason.lock();
         let tally = by_reason.entry(reason).or_default();
         tally.total += 1;
         if tally.logged_at.is_none_or(|at| at.elapsed() >= interval) {

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -15,6 +15,7 @@ use axum::{
 };
 use futures_util::StreamExt as _;
 use outbox::source::{self, Options, Record};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -138,7 +139,7 @@ impl Endpoint {
     }
 
     pub(super) fn received(&self) -> MutexGuard<'_, BTreeSet<&'static str>> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+        self.received.lock()
     }
 
     /// Reserves memory only for bytes that have arrived, so that announcing large bodies does not lock out other senders.

@@ -1,10 +1,7 @@
 //! The HTTP client for AWS. The SDK's own client cannot present a client certificate. Like that client, reqwest follows `HTTPS_PROXY`,
 //! `HTTP_PROXY` and `NO_PROXY`.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
 
 use aws_smithy_runtime_api::client::{
     http::{
@@ -14,6 +11,7 @@ use aws_smithy_runtime_api::client::{
     orchestrator::{HttpRequest, HttpResponse},
     result::ConnectorError,
 };
+use parking_lot::Mutex;
 use reqwest::{Client, redirect::Policy};
 use rustls::ClientConfig;
 
@@ -23,7 +21,7 @@ use crate::relay::tls::root_cause;
 pub(super) fn client(tls: ClientConfig) -> SharedHttpClient {
     let connectors = Mutex::new(HashMap::new());
     http_client_fn(move |settings, _| {
-        let mut connectors = connectors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connectors = connectors.lock();
         let connector = connectors.entry((settings.connect_timeout(), settings.read_timeout()));
         connector
             .or_insert_with(|| SharedHttpConnector::new(Connector::new(&tls, settings)))

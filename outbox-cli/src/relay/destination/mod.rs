@@ -26,7 +26,7 @@ pub(super) mod template;
 use std::{
     collections::HashSet,
     fmt,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use futures_util::future::BoxFuture;
@@ -34,6 +34,7 @@ use outbox::{
     HandlerError,
     sink::{Outgoing, Sink},
 };
+use parking_lot::Mutex;
 use toml::{Spanned, de::DeValue};
 
 use super::{config::Wrong, schemas::Schemas};
@@ -156,11 +157,8 @@ impl Destination {
         self.0.schemas.get_or_init(|| schemas);
     }
 
-    fn checked(&self) -> std::sync::MutexGuard<'_, HashSet<String>> {
-        self.0
-            .checked
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn checked(&self) -> parking_lot::MutexGuard<'_, HashSet<String>> {
+        self.0.checked.lock()
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use sqlx::{Database, Pool};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
@@ -36,7 +37,7 @@ pub(super) struct Admitted<'a> {
 impl Admission {
     /// Keep the pool for as long as the result, so that no other pool gets its address.
     pub(super) fn of<DB: Database>(pool: &Pool<DB>) -> Arc<Self> {
-        let mut pools = lock(&POOLS);
+        let mut pools = POOLS.lock();
         pools.retain(|_, admission| admission.strong_count() > 0);
         let address = std::ptr::from_ref(pool.options()).addr();
         let shared = pools.entry(address).or_default();
@@ -62,7 +63,7 @@ impl Admission {
     /// A copy waits while the other request has not won yet, because both may be repeats of a finished request.
     pub(super) async fn admit(&self, key: Key) -> Option<Admitted<'_>> {
         loop {
-            let mut other = match lock(&self.keys).entry(key.clone()) {
+            let mut other = match self.keys.lock().entry(key.clone()) {
                 Entry::Occupied(other) => other.get().subscribe(),
                 Entry::Vacant(free) => {
                     free.insert(watch::Sender::new(false));
@@ -87,7 +88,7 @@ impl Admission {
 impl Admitted<'_> {
     /// Records that the request runs its handler, so that its copies are refused.
     pub(super) fn win(&self) {
-        if let Some(has_won) = lock(&self.admission.keys).get(&self.key) {
+        if let Some(has_won) = self.admission.keys.lock().get(&self.key) {
             has_won.send_replace(true);
         }
     }
@@ -95,11 +96,6 @@ impl Admitted<'_> {
 
 impl Drop for Admitted<'_> {
     fn drop(&mut self) {
-        lock(&self.admission.keys).remove(&self.key);
+        self.admission.keys.lock().remove(&self.key);
     }
-}
-
-/// No code panics while holding these locks.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

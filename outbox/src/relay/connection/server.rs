@@ -5,12 +5,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
 use super::within;
@@ -75,10 +76,7 @@ impl ServerTracker {
         if self.provider.as_ref().is_none_or(Provider::is_prepared) {
             return true;
         }
-        let mut requested_at = self
-            .login_requested_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut requested_at = self.login_requested_at.lock();
         if requested_at.is_none_or(|at| at.elapsed() >= self.login_timeout) {
             *requested_at = Some(Instant::now());
             let tracker = Arc::clone(self);
@@ -133,11 +131,7 @@ impl ServerTracker {
 
     /// Records which server a connection has reached.
     pub(in crate::relay) fn reached(&self, server: ServerId) {
-        let before = self
-            .current
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .replace(server);
+        let before = self.current.lock().replace(server);
         if before.is_some_and(|before| before != server) {
             tracing::info!(
                 "the database has moved or restarted; replacing the relay's connections"

@@ -5,22 +5,20 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{self, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep, timeout},
 };
 
 use super::{Connection, Kept, OpenSession};
-use crate::{
-    relay::{scheduler::congestion::Congestion, support::locked},
-    store::Limits,
-};
+use crate::{relay::scheduler::congestion::Congestion, store::Limits};
 
 /// A spare is closed once it has been unused for this long.
 const SPARE_KEPT_FOR: Duration = Duration::from_secs(4);
@@ -84,7 +82,7 @@ impl SharedSessions {
 
     /// Allows spares without a wait.
     pub(in crate::relay) fn expect_backlog(&self) {
-        locked(&self.congestion).begin(Instant::now());
+        self.congestion.lock().begin(Instant::now());
     }
 
     pub(in crate::relay) fn has_spares(&self) -> bool {
@@ -97,7 +95,7 @@ impl SharedSessions {
         tokio::select! {
             biased;
             mut main = Arc::clone(&self.main).lock_owned() => {
-                locked(&self.congestion).waited(began, Instant::now());
+                self.congestion.lock().waited(began, Instant::now());
                 (main.take(), Slot::Main(main))
             }
             (spare, permit) = self.spare(), if self.has_spares() => (Some(spare), Slot::Spare(permit)),
@@ -105,14 +103,14 @@ impl SharedSessions {
     }
 
     async fn spare(&self) -> (OpenSession, OwnedSemaphorePermit) {
-        let patience = locked(&self.congestion).patience(Instant::now());
+        let patience = self.congestion.lock().patience(Instant::now());
         if let Some(patience) = patience {
             sleep(patience).await;
-            locked(&self.congestion).begin(Instant::now());
+            self.congestion.lock().begin(Instant::now());
         }
         loop {
             let added = self.spare_added.notified();
-            if let Some(spare) = locked(&self.spares).pop() {
+            if let Some(spare) = self.spares.lock().pop() {
                 return spare;
             }
             // A request is ignored while another spare is being opened or closed, so it is repeated.
@@ -126,7 +124,9 @@ impl SharedSessions {
         match slot {
             Slot::Main(mut main) => *main = session,
             Slot::Spare(permit) => {
-                locked(&self.spares).extend(session.map(|session| (session, permit)));
+                self.spares
+                    .lock()
+                    .extend(session.map(|session| (session, permit)));
                 self.spare_added.notify_waiters();
             }
         }
@@ -149,7 +149,9 @@ impl SharedSessions {
     }
 
     async fn close_spares(&self, unused_for: Duration) {
-        let unused: Vec<_> = locked(&self.spares)
+        let unused: Vec<_> = self
+            .spares
+            .lock()
             .extract_if(.., |(spare, _)| spare.used_at.elapsed() >= unused_for)
             .collect();
         for (spare, _permit) in unused {

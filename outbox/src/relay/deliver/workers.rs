@@ -7,18 +7,19 @@
 use std::{
     collections::VecDeque,
     pin::pin,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::{future::BoxFuture, poll};
+use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     time::Instant,
 };
 use tokio_util::task::TaskTracker;
 
-use crate::relay::support::{locked, spawn_boxed};
+use crate::relay::support::spawn_boxed;
 
 /// A worker task yields after this time, so that other tasks can run, including the application's.
 const TIME_SLICE: Duration = Duration::from_micros(100);
@@ -88,7 +89,7 @@ impl<J: Job> Workers<J> {
     pub(crate) fn add(self: &Arc<Self>, jobs: Vec<J>) {
         let runtime = Handle::current();
         let may_block = runtime.runtime_flavor() != RuntimeFlavor::CurrentThread;
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         queue.jobs.extend(jobs);
         let more = queue.more_tasks();
         let needs_watch = may_block && !queue.is_watched && queue.jobs.len() > more;
@@ -133,7 +134,7 @@ impl<J: Job> Workers<J> {
     }
 
     fn slice_ended(self: &Arc<Self>, in_time: bool) {
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         // A single slow slice may only mean that the thread was preempted, so it takes two in a row to add workers.
         let was_tiny = std::mem::replace(&mut queue.are_tiny, in_time);
         let more = if was_tiny { 0 } else { queue.more_tasks() };
@@ -143,7 +144,7 @@ impl<J: Job> Workers<J> {
 
     /// Returns the next job. `None` ends the calling worker.
     fn next(&self) -> Option<J> {
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         let next = queue.jobs.pop_front();
         match next {
             Some(_) => queue.started += 1,
@@ -154,7 +155,7 @@ impl<J: Job> Workers<J> {
 
     /// Replaces a worker whose job has to wait.
     fn leave(self: &Arc<Self>) {
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         queue.are_tiny = false;
         if queue.jobs.is_empty() {
             queue.workers -= 1;
@@ -166,7 +167,7 @@ impl<J: Job> Workers<J> {
 
     /// Doubles the number of workers if the jobs are slow. Returns whether any jobs still need watching.
     fn check_progress(self: &Arc<Self>) -> bool {
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         let more = if queue.started < MIN_STARTS_PER_CHECK {
             queue.jobs.len().min(queue.workers.max(1))
         } else {
@@ -265,14 +266,14 @@ mod tests {
                 let started = Arc::clone(&started);
                 Test(async move {
                     std::thread::sleep(TIME_SLICE);
-                    locked(&started).push(job);
+                    started.lock().push(job);
                 })
             };
             jobs.add((first..first + 10).map(job).collect());
         }
         tasks.close();
         tasks.wait().await;
-        assert_eq!(*locked(&started), (0..30).collect::<Vec<_>>());
+        assert_eq!(*started.lock(), (0..30).collect::<Vec<_>>());
     }
 
     #[tokio::test]

@@ -8,12 +8,13 @@ use std::{
     collections::HashMap,
     pin::pin,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{RwLock, Semaphore, SemaphorePermit, mpsc, watch},
     task::JoinHandle,
@@ -38,7 +39,7 @@ use crate::{
         run::{Common, Run},
         setup::{Setup, assemble::setup_of, one_of_many::OneOfMany},
         status::health::Operation,
-        support::{locked, spawn_boxed, unwrapped},
+        support::{spawn_boxed, unwrapped},
     },
     router::forwards::kept,
     store::{self, Table},
@@ -270,12 +271,11 @@ impl Turns {
         }
         let config = &self.many.setup.config;
         let patience = (config.poll_interval * POLLS_FOR_OTHERS).min(config.store_timeout / 2);
-        let databases = locked(&self.many.databases);
+        let databases = self.many.databases.lock();
         let others = databases.iter().filter_map(Weak::upgrade);
         let others = others.filter(|it| !Arc::ptr_eq(it, &self.database));
         sample(
-            others
-                .filter_map(|it| Some(sibling(&it, locked(&it.sibling).clone()?, Some(patience)))),
+            others.filter_map(|it| Some(sibling(&it, it.sibling.lock().clone()?, Some(patience)))),
         )
     }
 

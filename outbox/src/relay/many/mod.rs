@@ -9,21 +9,18 @@ use std::{
     any::Any,
     collections::BTreeMap,
     panic::{AssertUnwindSafe, resume_unwind},
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Counts, Mode,
-    builder::AnyBuilder,
-    run::Common,
-    setup::Setup,
-    status::health::Operation,
-    support::{locked, spawn_tracked},
+    Counts, Mode, builder::AnyBuilder, run::Common, setup::Setup, status::health::Operation,
+    support::spawn_tracked,
 };
 use crate::{
     Error,
@@ -74,10 +71,10 @@ pub(super) fn run(
             .await;
         many.tasks.close();
         many.tasks.wait().await;
-        if let Some(panic) = locked(&many.panic).take() {
+        if let Some(panic) = many.panic.lock().take() {
             resume_unwind(panic);
         }
-        let mut error = locked(&many.error);
+        let mut error = many.error.lock();
         error
             .take()
             .map_or_else(|| Ok(many.common.counters.read()), Err)
@@ -150,7 +147,7 @@ impl Many {
         let many = Arc::clone(self);
         spawn_tracked(&self.tasks, async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
-                locked(&many.panic).get_or_insert(panic);
+                many.panic.lock().get_or_insert(panic);
                 many.common.stop.cancel();
             }
         });
@@ -162,7 +159,7 @@ impl Many {
             .health_state
             .note(operation, result.as_ref().copied());
         if let (Err(error), Mode::Drain) = (result, self.mode) {
-            locked(&self.error).get_or_insert(error);
+            self.error.lock().get_or_insert(error);
         }
     }
 }

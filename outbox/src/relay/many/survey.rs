@@ -21,7 +21,6 @@ use crate::{
         builder::outboxes::{OtherDatabase, Tables},
         connection::{Connection, server::ServerTracker, with_session, with_short_lock_wait},
         status::health::Operation,
-        support::locked,
         upkeep::purge,
     },
     router::forwards::kept,
@@ -95,7 +94,7 @@ impl<'m> Survey<'m> {
         };
         let store = store::reach(many.setup.outbox.prepared(), &*pool)?;
         let database = Arc::new(Database::new(Arc::clone(&pool), config.outboxes_at_once));
-        let mut databases = locked(&many.databases);
+        let mut databases = many.databases.lock();
         databases.retain(|it| it.strong_count() > 0);
         databases.push(Arc::downgrade(&database));
         Ok(Self {
@@ -204,7 +203,7 @@ impl<'m> Survey<'m> {
         // Outboxes that are new themselves may not have all their subscribers yet.
         let mut settled = found;
         settled.retain(|table| !self.is_late || self.members.contains_key(*table));
-        *locked(&self.database.sibling) = settled.first().copied().cloned();
+        *self.database.sibling.lock() = settled.first().copied().cloned();
         for tables in &entries {
             let of_entry = BTreeSet::from_iter(tables.iter().filter(|it| settled.contains(it)));
             for table in tables {

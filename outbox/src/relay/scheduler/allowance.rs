@@ -17,15 +17,16 @@
 //! A marked message beyond the allowance is *put off*: it is postponed without a call or an attempt. The price is that hanging messages
 //! take longer to use up their attempts, and that each put-off costs a claim and a settle.
 
-use std::{pin::pin, sync::Mutex, time::Duration};
+use std::{pin::pin, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
 };
 
 use super::{backoff::random, slots::Slots};
-use crate::relay::{status::counts::Counted, support::locked};
+use crate::relay::status::counts::Counted;
 
 /// A call that fails sooner has not kept its slot from other messages.
 pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(1);
@@ -83,12 +84,16 @@ impl Allowance {
         size: usize,
         has_hung_once: bool,
     ) -> Option<Allowed<'a>> {
-        let waits_until = locked(&self.state).waits_until;
+        let waits_until = self.state.lock().waits_until;
         loop {
             let mut has_room = pin!(self.has_room.notified());
             has_room.as_mut().enable();
             let is_relay_full = relay.has_many_marked_calls();
-            if locked(&self.state).admit(size, has_hung_once, is_relay_full, Instant::now()) {
+            if self
+                .state
+                .lock()
+                .admit(size, has_hung_once, is_relay_full, Instant::now())
+            {
                 return Some(Allowed {
                     allowance: self,
                     _in_relay: relay.count_marked_call(),
@@ -101,7 +106,7 @@ impl Allowance {
 
     /// Returns how long to put off a message of this age. A short disturbance, or a young message, causes only a short delay.
     pub(crate) fn put_off(&self, age: Duration) -> Duration {
-        let spread = locked(&self.state).spread(Instant::now());
+        let spread = self.state.lock().spread(Instant::now());
         let longest = spread.min(age).max(SHORTEST_SPREAD);
         // Without any delay, the row would be released, and keep its place.
         longest.mul_f64(0.1 + 0.9 * random())
@@ -109,19 +114,21 @@ impl Allowance {
 
     /// Records that a message's call, which began at this time, has hung.
     pub(crate) fn hung(&self, size: usize, began: Instant, was_marked: bool) {
-        locked(&self.state).hung(size, began, was_marked, Instant::now());
+        self.state
+            .lock()
+            .hung(size, began, was_marked, Instant::now());
     }
 
     /// Records that the call of a marked message has not hung.
     pub(crate) fn recovered(&self, size: usize) {
-        locked(&self.state).recovered(size, Instant::now());
+        self.state.lock().recovered(size, Instant::now());
         self.has_room.notify_one();
     }
 }
 
 impl Drop for Allowed<'_> {
     fn drop(&mut self) {
-        locked(&self.allowance.state).running -= 1;
+        self.allowance.state.lock().running -= 1;
         self.allowance.has_room.notify_one();
     }
 }

@@ -6,12 +6,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -152,7 +153,8 @@ impl Drop for Admitted {
     fn drop(&mut self) {
         if let Some(availability) = &self.trial_of {
             availability
-                .locked()
+                .state
+                .lock()
                 .trial
                 .take_if(|trial| trial.began == self.at);
         }
@@ -171,7 +173,7 @@ impl Availability {
         if self.is_quiet() {
             return Some(admitted);
         }
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         admitted.is_trial = outage.wait.is_some();
         match outage.wait {
             None => {}
@@ -193,7 +195,7 @@ impl Availability {
         if !self.is_unavailable() {
             return None;
         }
-        let outage = self.locked();
+        let outage = self.state.lock();
         Some(if outage.may_open_round(outage.wait?, Instant::now()) {
             1 + outage.further_trials
         } else {
@@ -203,7 +205,7 @@ impl Availability {
 
     /// Whether this message must be delivered in a call of its own.
     pub(crate) fn goes_alone(&self, message: Uuid) -> bool {
-        self.is_unavailable() || (!self.is_quiet() && self.locked().blame.goes_alone(message))
+        self.is_unavailable() || (!self.is_quiet() && self.state.lock().blame.goes_alone(message))
     }
 
     /// Records an ambiguous answer. Returns how long to postpone the message, or `None` if the message is to blame.
@@ -230,7 +232,7 @@ impl Availability {
         message: Uuid,
         answer: Answer,
     ) -> Option<Duration> {
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         self.has_failures.store(true, Ordering::Relaxed);
         let attempt = Attempt {
             message,
@@ -252,7 +254,7 @@ impl Availability {
     /// Records that the breaker has not admitted the message. Returns how long to postpone it. That says nothing about the message, and
     /// is no reason to return to single trials, which the messages that hang would use up.
     pub(crate) fn refused(&self, admitted: &Admitted) -> Duration {
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         self.has_failures.store(true, Ordering::Relaxed);
         self.doubtful(&mut outage, admitted, 1)
     }
@@ -297,7 +299,7 @@ impl Availability {
             answer: Answer::Unavailable { others_passed },
         };
         let now = attempt.ended;
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         self.has_failures.store(true, Ordering::Relaxed);
         if let Finding::Doubtful(failures) = outage.blame.failed(attempt)
             && asked.is_zero()
@@ -327,7 +329,7 @@ impl Availability {
     /// Records that an attempt reported how long the outage will last. Such a wait applies to all relays.
     pub(crate) fn missing_for(&self, left: Duration, why: &str) {
         let began = Instant::now();
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         outage.single_trials();
         let is_known = |wait: Wait| wait.left(began) + FIRST_WAIT > left;
         if outage.wait.is_some_and(is_known) {
@@ -349,13 +351,13 @@ impl Availability {
     /// Takes the wait that has not yet been reported to the other relays.
     pub(crate) fn unreported(&self) -> Option<UnreportedWait> {
         self.is_unavailable()
-            .then(|| self.locked().unreported.take())
+            .then(|| self.state.lock().unreported.take())
             .flatten()
     }
 
     /// Records that the wait has been stored in the table for the other relays.
     pub(crate) fn reported(&self) {
-        if let Some(wait) = &mut self.locked().wait {
+        if let Some(wait) = &mut self.state.lock().wait {
             wait.shared_at = Some(Instant::now());
         }
     }
@@ -367,7 +369,7 @@ impl Availability {
             return;
         }
         let now = Instant::now();
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         match (left, outage.wait) {
             (Some(left), wait) => {
                 outage.single_trials();
@@ -399,7 +401,7 @@ impl Availability {
         if self.is_quiet() {
             return false;
         }
-        let mut outage = self.locked();
+        let mut outage = self.state.lock();
         if is_success {
             outage.blame.succeeded(message, Instant::now());
         }
@@ -424,12 +426,12 @@ impl Availability {
 
     /// Forgets the failures of a message.
     pub(crate) fn forget(&self, message: Uuid) {
-        self.locked().blame.forget(message);
+        self.state.lock().blame.forget(message);
     }
 
     /// Records that the sink answered for a message.
     pub(crate) fn heard(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.heard.lock() = Some(Instant::now());
     }
 
     /// Whether the sink answered for other messages while this call was waiting. Only the second half of the wait counts, because the
@@ -439,7 +441,7 @@ impl Availability {
     }
 
     fn heard_since(&self, since: Instant) -> bool {
-        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = *self.heard.lock();
         heard.is_some_and(|heard| heard >= since)
     }
 
@@ -453,7 +455,7 @@ impl Availability {
 
     /// Whether there is an outage whose waits are still short. That covers three single trials, or five growing rounds of them.
     pub(crate) fn is_outage_young(&self) -> bool {
-        let outage = self.locked();
+        let outage = self.state.lock();
         let longest = if outage.further_trials > 0 {
             LONGEST_DRAIN_WAIT
         } else {
@@ -469,14 +471,9 @@ impl Availability {
         if !self.is_unavailable() {
             return None;
         }
-        let outage = self.locked();
+        let outage = self.state.lock();
         let left = outage.left(outage.wait?, Instant::now());
         (!left.is_zero()).then_some(left)
-    }
-
-    /// No code panics while holding this lock.
-    fn locked(&self) -> MutexGuard<'_, Outage> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

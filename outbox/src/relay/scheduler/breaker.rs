@@ -20,15 +20,15 @@
 //!
 //! A slow destination is not limited, as long as each call ends with an answer.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
 };
 
 use super::{allowance::HANGS_AFTER, limits::part_of_a_sink};
-use crate::relay::support::locked;
 
 /// How long calls wait for room after the first risky call or the last answer to one.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -103,7 +103,7 @@ pub(crate) struct Running<'b>(&'b Breaker, Call);
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         let Self(breaker, call) = *self;
-        locked(&breaker.state).end(call, Instant::now());
+        breaker.state.lock().end(call, Instant::now());
         if call.risk.is_some() {
             breaker.has_room.notify_waiters();
         }
@@ -121,10 +121,10 @@ impl Breaker {
         loop {
             let has_room = self.has_room.notified();
             let now = Instant::now();
-            let admitted = locked(&self.state).admit(target, messages, room(), now);
+            let admitted = self.state.lock().admit(target, messages, room(), now);
             match admitted {
                 Ok(call) => return Ok(Running(self, call)),
-                Err(until) if until <= now => return Err(locked(&self.state).refusal(target)),
+                Err(until) if until <= now => return Err(self.state.lock().refusal(target)),
                 Err(until) => drop(timeout_at(until, has_room).await),
             }
         }
@@ -132,12 +132,12 @@ impl Breaker {
 
     /// Records that the destination has accepted or refused a message.
     pub(crate) fn answered(&self, target: Target) {
-        locked(&self.state).answered(target, Instant::now());
+        self.state.lock().answered(target, Instant::now());
     }
 
     /// Records why the destination has not taken a message.
     pub(crate) fn failed(&self, target: Target, cause: &str) {
-        for answers in locked(&self.state).answers(target) {
+        for answers in self.state.lock().answers(target) {
             answers.cause = Some(cause.to_owned());
         }
     }
@@ -319,7 +319,7 @@ mod tests {
     async fn a_call_waits_for_room_only_until_the_calls_before_it_hang() {
         let breaker = Breaker::default();
         let admit = |topic| breaker.admit(target(topic), 64, || FULL);
-        let now = hang(&mut locked(&breaker.state), &["a1", "a2"], Instant::now());
+        let now = hang(&mut breaker.state.lock(), &["a1", "a2"], Instant::now());
         tokio::time::sleep_until(now).await;
         let hanging = admit("a1").await;
         assert!(admit("a2").await.is_err());

@@ -5,12 +5,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
@@ -235,7 +236,7 @@ impl Limiter {
     fn with_tokens<T>(&self, none: T, ask: impl FnOnce(&mut Tokens) -> T) -> T {
         match &self.tokens {
             None => none,
-            Some(tokens) => ask(&mut tokens.lock().unwrap_or_else(PoisonError::into_inner)),
+            Some(tokens) => ask(&mut tokens.lock()),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Records how a handler's calls end, to tell a handler that hangs from one that is slow.
 
-use std::{sync::Mutex, time::Duration};
+use std::time::Duration;
 
-use crate::relay::support::locked;
+use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
 pub(crate) struct ProgressMeter(Mutex<Progress>);
@@ -18,16 +18,16 @@ pub(crate) struct Progress {
 impl ProgressMeter {
     /// Records a call that has not hung, with its length if it has succeeded.
     pub(crate) fn finished(&self, success: Option<Duration>) {
-        let mut progress = locked(&self.0);
+        let mut progress = self.0.lock();
         progress.finished += 1;
         progress.longest_success = progress.longest_success.max(success);
     }
 
     pub(crate) fn hung(&self) {
-        locked(&self.0).has_hung = true;
+        self.0.lock().has_hung = true;
     }
 
     pub(crate) fn read(&self) -> Progress {
-        *locked(&self.0)
+        *self.0.lock()
     }
 }

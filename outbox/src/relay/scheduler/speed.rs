@@ -4,11 +4,10 @@
 //! topics, and each of them loses an attempt if the process crashes. A relay therefore prefetches only as many rows as the handler
 //! finishes in a short time: thousands if it takes microseconds.
 
-use std::{sync::Mutex, time::Duration};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::relay::support::locked;
 
 /// How long the prefetched rows should keep a handler or a sink busy. The time has to cover a large claim and its settle.
 pub(crate) const TARGET_BUFFER: Duration = Duration::from_millis(200);
@@ -50,7 +49,7 @@ impl SpeedMeter {
             took if took < SLOW => TARGET_BUFFER.div_duration_f32(took),
             _ => return,
         };
-        let mut recent = locked(&self.recent);
+        let mut recent = self.recent.lock();
         let age = recent.began.map_or(SLOW, |began| now - began);
         if age >= TARGET_BUFFER {
             *recent = Recent {
@@ -63,11 +62,11 @@ impl SpeedMeter {
     }
 
     pub(crate) fn reset(&self) {
-        *locked(&self.recent) = Recent::default();
+        *self.recent.lock() = Recent::default();
     }
 
     pub(crate) fn read(&self) -> Speed {
-        let recent = locked(&self.recent);
+        let recent = self.recent.lock();
         let age = recent.began.map_or(SLOW, |began| began.elapsed());
         let rows = recent.current.max(recent.previous) as usize;
         Speed {

@@ -5,17 +5,13 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
-
-use crate::relay::support::locked;
 
 /// Upper limit on the remembered messages of one handler.
 const MOST: usize = 100_000;
@@ -44,7 +40,7 @@ impl UncountedHangs {
             return 0;
         }
         let now = Instant::now();
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         if state.next_sweep_at <= Some(now) {
             state.next_sweep_at = Some(now + FORGET_AFTER / 10);
             state
@@ -59,7 +55,7 @@ impl UncountedHangs {
     }
 
     pub(crate) fn set(&self, message: Uuid, hangs: u32) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         if state.of.len() < MOST {
             state.of.insert(message, (hangs, Instant::now()));
             self.has_any.store(true, Relaxed);
@@ -68,7 +64,7 @@ impl UncountedHangs {
 
     pub(crate) fn forget(&self, message: Uuid) {
         if self.has_any.load(Relaxed) {
-            locked(&self.state).of.remove(&message);
+            self.state.lock().of.remove(&message);
         }
     }
 }

@@ -1,11 +1,9 @@
 //! Checks which environment the tables belong to. A relay does not deliver from another environment's tables, because they may be
 //! a restored copy.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::{
@@ -123,7 +121,7 @@ impl Environment {
 
     /// No code panics while holding this lock.
     fn found(&self) -> MutexGuard<'_, Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock()
     }
 }
 

@@ -13,10 +13,11 @@ mod sink_check;
 pub(super) mod subscribed;
 
 use std::{
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::RwLockReadGuard, time::Instant};
 
 use self::{

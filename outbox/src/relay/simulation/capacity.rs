@@ -12,7 +12,6 @@ use super::{
     run_seeds,
     service::{FEATURES, ORDERED, PLAIN, Topic},
 };
-use crate::relay::support::locked;
 
 const BUDGET: usize = 64 << 10;
 const LARGE: usize = 2_000;
@@ -31,7 +30,9 @@ fn publish(fleet: &Fleet, topic: Topic, messages: usize, duration: Duration) {
 }
 
 fn has_rows(fleet: &Fleet, topic: Topic) -> bool {
-    locked(&fleet.table)
+    fleet
+        .table
+        .lock()
         .rows
         .values()
         .any(|row| row.queue.topic == topic.name)
@@ -46,7 +47,7 @@ fn relays_keep_within_their_budget_in_bytes() {
         let mut fleet = fleet(&topics, 64, 0);
         for n in 0..500 {
             let is_large = n >= 250 && !one_in(8);
-            locked(&fleet.table).padding = if is_large { LARGE } else { 0 };
+            fleet.table.lock().padding = if is_large { LARGE } else { 0 };
             let duration = millis(if is_large { below(300) } else { 0 });
             fleet.publish(
                 pick(&topics),
@@ -57,7 +58,9 @@ fn relays_keep_within_their_budget_in_bytes() {
         }
         fleet.start();
         fleet.within(millis(60_000), |fleet| {
-            let held: usize = locked(&fleet.table)
+            let held: usize = fleet
+                .table
+                .lock()
                 .claimed_rows()
                 .map(|row| row.bytes())
                 .sum();
@@ -77,7 +80,7 @@ fn messages_above_the_budget_do_not_keep_out_their_predecessors() {
     RANDOM.set(Some(first_seed()));
     let group = FEATURES[0];
     let mut fleet = fleet(group, 64, 0);
-    locked(&fleet.table).padding = BUDGET;
+    fleet.table.lock().padding = BUDGET;
     for _ in 0..60 {
         fleet.publish(
             pick(group),
@@ -88,7 +91,7 @@ fn messages_above_the_budget_do_not_keep_out_their_predecessors() {
     }
     fleet.start();
     fleet.within(millis(20_000), |fleet| {
-        assert!(locked(&fleet.table).claimed_rows().count() <= 2 * group.len());
+        assert!(fleet.table.lock().claimed_rows().count() <= 2 * group.len());
         fleet.is_empty()
     });
     assert_eq!(fleet.processes[0].run.context.counters.read().claimed, 60);
@@ -99,8 +102,8 @@ fn hanging_calls_leave_bytes_for_other_topics_and_lanes() {
     RANDOM.set(Some(first_seed()));
     for hanging in [PLAIN, ORDERED] {
         let mut fleet = fleet(&[PLAIN, ORDERED], 64, 1);
-        locked(&fleet.checker).is_hanging = true;
-        locked(&fleet.table).padding = LARGE;
+        fleet.checker.lock().is_hanging = true;
+        fleet.table.lock().padding = LARGE;
         for _ in 0..100 {
             fleet.publish(hanging, "hangs", Kind::Hangs, Duration::ZERO);
         }
@@ -108,7 +111,7 @@ fn hanging_calls_leave_bytes_for_other_topics_and_lanes() {
         for _ in 0..50 {
             fleet.publish(ORDERED, "in another lane", Kind::Healthy, Duration::ZERO);
         }
-        fleet.within(millis(10_000), |it| locked(&it.table).rows.len() == 100);
+        fleet.within(millis(10_000), |it| it.table.lock().rows.len() == 100);
     }
 }
 
@@ -130,9 +133,9 @@ fn a_fast_handler_reaches_full_speed_within_a_second() {
     let mut fleet = fleet(&[PLAIN], 4, 1);
     publish(&fleet, PLAIN, 2_000, millis(4));
     fleet.wait(millis(500));
-    let before = locked(&fleet.checker).calls.len();
+    let before = fleet.checker.lock().calls.len();
     fleet.wait(millis(500));
-    let calls = locked(&fleet.checker).calls.len() - before;
+    let calls = fleet.checker.lock().calls.len() - before;
     assert!(calls >= 475, "{calls} of 500 possible calls");
 }
 

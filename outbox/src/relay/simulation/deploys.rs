@@ -17,7 +17,7 @@ use super::{
     service::{FEATURES, ORDERED, PLAIN, VERSIONED},
 };
 use crate::{
-    relay::{Health, Mode, support::locked},
+    relay::{Health, Mode},
     row::{lane::LaneKey, route::Queue},
 };
 
@@ -48,13 +48,13 @@ fn fleet(seed: u64) -> Fleet {
     let mut settings = Settings::usual(topics, !one_in(3));
     settings.lease = millis(6_000);
     let fleet = Fleet::new(settings, 0);
-    locked(&fleet.table).has_unwritten_rows = fleet.settings.listens;
+    fleet.table.lock().has_unwritten_rows = fleet.settings.listens;
     fleet
 }
 
 fn fleet_with_mixed_traffic(seed: u64) -> Fleet {
     let mut fleet = fleet(seed);
-    locked(&fleet.checker).handlers_commit = one_in(2);
+    fleet.checker.lock().handlers_commit = one_in(2);
     fleet.kinds = pick(&KINDS);
     fleet
 }
@@ -101,9 +101,9 @@ impl Fleet {
     /// Waits for the given call of a message, counted from 0, and stops the relay that makes it.
     fn stop_during(&mut self, message: usize, call: usize) {
         self.within(millis(15_000), |it| {
-            locked(&it.checker).callers(message).len() > call
+            it.checker.lock().callers(message).len() > call
         });
-        let caller = locked(&self.checker).callers(message)[call];
+        let caller = self.checker.lock().callers(message)[call];
         let process = self.processes.iter().find(|it| it.id == caller);
         process.expect("it runs").run.context.stop.cancel();
     }
@@ -112,7 +112,7 @@ impl Fleet {
 fn broken_replicas(fleet: &mut Fleet) {
     break_replicas(fleet);
     // Among several broken replicas, each offer is a race. A lane that loses one gets its next chance after two minutes.
-    let further_chances = if locked(&fleet.checker).defects.len() > 1 {
+    let further_chances = if fleet.checker.lock().defects.len() > 1 {
         4
     } else {
         0
@@ -129,7 +129,7 @@ fn break_replicas(fleet: &mut Fleet) {
     let defects = relays
         .into_iter()
         .map(|id| (id, pick(&[Defect::Errors, Defect::CutOff])));
-    locked(&fleet.checker).defects.extend(defects);
+    fleet.checker.lock().defects.extend(defects);
     fleet.traffic(millis(15_000), pick(&[3, 10, 60]));
 }
 
@@ -142,7 +142,9 @@ fn new_version(fleet: &mut Fleet) {
         .collect();
     for key in &keys {
         fleet.publish(VERSIONED, key, Kind::Healthy, Duration::ZERO);
-        locked(&fleet.table)
+        fleet
+            .table
+            .lock()
             .rows
             .values_mut()
             .next_back()
@@ -152,7 +154,7 @@ fn new_version(fleet: &mut Fleet) {
     fleet.traffic(millis(8_000), 10);
     for process in &fleet.processes {
         let holds = |key: &String| {
-            locked(&fleet.table).holds(
+            fleet.table.lock().holds(
                 process.run.context.id,
                 Queue::published(VERSIONED.name),
                 LaneKey::of(Some(key)).lane(),
@@ -183,7 +185,9 @@ fn interrupted_call(fleet: &mut Fleet) {
     }
     fleet.within(millis(20_000), Fleet::is_empty);
     assert!(
-        locked(&fleet.checker)
+        fleet
+            .checker
+            .lock()
             .calls
             .iter()
             .all(|call| !call.is_isolated)
@@ -206,7 +210,8 @@ fn slow_shutdown(fleet: &mut Fleet) {
         HANDOVER
     };
     fleet.within(bound, |it| {
-        locked(&it.table)
+        it.table
+            .lock()
             .rows
             .values()
             .all(|row| row.queue.topic != ORDERED.name || lane(&row.key) == lane("slow"))
@@ -228,7 +233,7 @@ fn crash_loop(fleet: &mut Fleet) {
         fleet.start();
         fleet.within(millis(15_000), Fleet::has_stopped);
         assert_eq!(
-            locked(&fleet.table).rows.len(),
+            fleet.table.lock().rows.len(),
             1,
             "after {crashes} crashes: {:?}",
             fleet.settings
@@ -248,9 +253,7 @@ fn drains(fleet: &mut Fleet) {
     let topic = pick(&[PLAIN, ORDERED]);
     fleet.settings.mode = Mode::Drain;
     for outage in [Destination::Down, Destination::Up] {
-        locked(&fleet.checker)
-            .destinations
-            .insert(topic.name, outage);
+        fleet.checker.lock().destinations.insert(topic.name, outage);
         fleet.traffic(millis(3_000), 2);
         fleet.start();
         // A postponement is an answer, after which the drain begins its trials anew.
@@ -276,7 +279,7 @@ fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
     settings.max_attempts = 2;
     let mut fleet = Fleet::new(settings, 2);
     fleet.wait(millis(15_000));
-    locked(&fleet.checker).is_hanging = true;
+    fleet.checker.lock().is_hanging = true;
     let keys = (0..)
         .map(|n| format!("key-{n}"))
         .filter(|key| LaneKey::of(Some(key)).lane() == 0);
@@ -284,7 +287,7 @@ fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
         fleet.wait(millis(3_000));
         fleet.publish(ORDERED, &key, kind, Duration::ZERO);
     }
-    fleet.within(HANDOVER, |it| locked(&it.table).rows.len() == 1);
+    fleet.within(HANDOVER, |it| it.table.lock().rows.len() == 1);
 }
 
 #[test]
@@ -303,7 +306,7 @@ fn a_lane_passes_three_broken_relays_whenever_they_poll() {
         let mut fleet = Fleet::new(Settings::usual(vec![ORDERED], true), 0);
         let relays = fleet.start_several(4);
         let defects = relays[..3].iter().map(|id| (*id, Defect::Errors));
-        locked(&fleet.checker).defects.extend(defects);
+        fleet.checker.lock().defects.extend(defects);
         fleet.wait(millis(15_000));
         for _ in 0..2 {
             let key = format!("key-{}", below(40));

@@ -1,9 +1,8 @@
 //! Relays on one table, which a test starts, stops and advances by itself.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 
 use super::{
     checker::{Checker, Kind, Message},
@@ -11,10 +10,7 @@ use super::{
     process::{Process, Settings},
     service::Topic,
 };
-use crate::{
-    relay::support::locked,
-    store::{DbTime, memory::Table},
-};
+use crate::store::{DbTime, memory::Table};
 
 pub(super) const STEP: Duration = millis(100);
 
@@ -46,7 +42,7 @@ impl Fleet {
             kinds: &[Kind::Healthy],
             started: 0,
         };
-        locked(&fleet.checker).concurrency = fleet.settings.concurrency;
+        fleet.checker.lock().concurrency = fleet.settings.concurrency;
         for _ in 0..relays {
             fleet.start();
         }
@@ -68,8 +64,8 @@ impl Fleet {
 
     /// Commits a message, and returns its number.
     pub(super) fn publish(&self, topic: Topic, key: &str, kind: Kind, duration: Duration) -> usize {
-        let mut checker = locked(&self.checker);
-        let mut table = locked(&self.table);
+        let mut checker = self.checker.lock();
+        let mut table = self.table.lock();
         let key = topic
             .order
             .map_or_else(|| checker.messages.len().to_string(), |_| key.to_owned());
@@ -96,10 +92,10 @@ impl Fleet {
         let from = self.now;
         self.now = from.plus(STEP);
         self.processes.retain_mut(|it| {
-            it.step(from, self.now) && !locked(&self.checker).crashed.contains(&it.id)
+            it.step(from, self.now) && !self.checker.lock().crashed.contains(&it.id)
         });
-        let mut checker = locked(&self.checker);
-        let mut table = locked(&self.table);
+        let mut checker = self.checker.lock();
+        let mut table = self.table.lock();
         table.now = self.now;
         checker.check_settled(&mut table);
         let violations = std::mem::take(&mut checker.violations);
@@ -118,7 +114,7 @@ impl Fleet {
         let began = self.now;
         while !condition(self) {
             if self.now.since(began) >= bound {
-                let row = locked(&self.table).rows.values().next().cloned();
+                let row = self.table.lock().rows.values().next().cloned();
                 panic!("not within {bound:?}, at {:?}: {row:?}", self.now);
             }
             self.step();
@@ -126,7 +122,7 @@ impl Fleet {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        locked(&self.table).rows.is_empty()
+        self.table.lock().rows.is_empty()
     }
 
     pub(super) fn has_stopped(&self) -> bool {

@@ -10,10 +10,7 @@ use super::{
     process::Settings,
     service::{DOOR, Topic},
 };
-use crate::{
-    relay::support::locked,
-    row::{lane::LANES, route::Queue},
-};
+use crate::row::{lane::LANES, route::Queue};
 
 pub(super) fn run(seed: u64) {
     RANDOM.set(Some(seed));
@@ -22,7 +19,7 @@ pub(super) fn run(seed: u64) {
     settings.concurrency = pick(&[4, 64]);
     let has_unwritten_rows = settings.listens || one_in(2);
     let mut fleet = Fleet::new(settings, 0);
-    locked(&fleet.table).has_unwritten_rows = has_unwritten_rows;
+    fleet.table.lock().has_unwritten_rows = has_unwritten_rows;
     match seed % 5 {
         0 | 1 => replicas_hold_whole_lanes(&mut fleet),
         2 => split(&mut fleet),
@@ -70,7 +67,7 @@ fn replicas_hold_whole_lanes(fleet: &mut Fleet) {
     }
     fleet.events(&DOOR, "key", millis(15_000));
     fleet.within(millis(60_000), |it| {
-        let table = locked(&it.table);
+        let table = it.table.lock();
         let holds = |relay, lane| {
             DOOR.iter()
                 .all(|topic| table.holds(relay, Queue::published(topic.name), lane, None))
@@ -107,15 +104,16 @@ fn added_variant(fleet: &mut Fleet) {
 fn paused_variant(fleet: &mut Fleet) {
     (0..1 + below(2)).for_each(|_| fleet.start_with(&DOOR));
     fleet.events(&DOOR, "key", millis(3_000));
-    locked(&fleet.table).paused.insert(DOOR[0].name);
+    fleet.table.lock().paused.insert(DOOR[0].name);
     fleet.events(&DOOR, "key", millis(4_000));
     fleet.events(&DOOR[1..], "free", millis(4_000));
     fleet.within(millis(15_000), |it| {
-        locked(&it.table)
+        it.table
+            .lock()
             .rows
             .values()
             .all(|row| !row.key.starts_with("free"))
     });
     assert!(!fleet.is_empty(), "the pause holds messages back");
-    locked(&fleet.table).paused.clear();
+    fleet.table.lock().paused.clear();
 }

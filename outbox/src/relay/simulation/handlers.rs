@@ -12,7 +12,7 @@ use super::{
     service::{DOOR, ORDERED, PLAIN, Topic},
 };
 use crate::{
-    relay::{Health, support::locked},
+    relay::Health,
     row::{
         lane::{LANES, LaneKey},
         route::Queue,
@@ -32,7 +32,7 @@ fn fleet(topics: &[Topic], relays: usize, broken: usize, defect: Defect) -> Flee
     let mut fleet = Fleet::new(Settings::usual(topics.to_vec(), one_in(2)), relays);
     fleet.wait(millis(20_000));
     let defects = (1..=broken).map(|id| (id, defect));
-    locked(&fleet.checker).defects.extend(defects);
+    fleet.checker.lock().defects.extend(defects);
     fleet
 }
 
@@ -41,7 +41,7 @@ impl Fleet {
     fn steady_traffic(&mut self, duration: Duration, kinds: &[Kind]) {
         for _ in 0..duration.div_duration_f64(STEP) as usize {
             for topic in self.settings.topics.repeat(2) {
-                let key = locked(&self.checker).messages.len().to_string();
+                let key = self.checker.lock().messages.len().to_string();
                 self.publish(topic, &key, pick(kinds), millis(5));
             }
             self.step();
@@ -50,9 +50,11 @@ impl Fleet {
 
     /// Continues the traffic, and requires that the messages which wait now are delivered meanwhile.
     fn catches_up_within(&mut self, bound: Duration, kinds: &[Kind]) {
-        let published = locked(&self.checker).messages.len();
+        let published = self.checker.lock().messages.len();
         self.steady_traffic(bound, kinds);
-        let oldest = locked(&self.checker)
+        let oldest = self
+            .checker
+            .lock()
             .waiting()
             .map(|(number, _)| number)
             .min();
@@ -69,7 +71,7 @@ fn a_broken_replica_kills_no_message_of_a_handler_that_commits() {
     RANDOM.set(Some(first_seed()));
     for (relays, broken) in [(2, 1), (3, 2)] {
         let mut fleet = fleet(&[PLAIN, ORDERED], relays, broken, Defect::Errors);
-        locked(&fleet.checker).handlers_commit = true;
+        fleet.checker.lock().handlers_commit = true;
         fleet.steady_traffic(millis(10_000), &[Kind::Healthy]);
         fleet.catches_up_within(millis(30_000), &[Kind::Healthy]);
     }
@@ -79,7 +81,7 @@ fn a_broken_replica_kills_no_message_of_a_handler_that_commits() {
 fn sound_replicas_that_commit_and_skip_messages_stay_live() {
     RANDOM.set(Some(first_seed()));
     let mut fleet = fleet(&[PLAIN, ORDERED], 3, 0, Defect::Errors);
-    locked(&fleet.checker).handlers_commit = true;
+    fleet.checker.lock().handlers_commit = true;
     for second in 0..30 {
         fleet.publish(
             ORDERED,
@@ -102,7 +104,7 @@ fn a_broken_replica_that_partly_succeeds_kills_no_message() {
     RANDOM.set(Some(first_seed()));
     for (relays, broken) in [(2, 1), (3, 2)] {
         let mut fleet = fleet(&[PLAIN, ORDERED], relays, broken, Defect::Errors);
-        locked(&fleet.checker).handlers_commit = one_in(2);
+        fleet.checker.lock().handlers_commit = one_in(2);
         fleet.steady_traffic(millis(15_000), PARTLY);
         fleet.catches_up_within(millis(45_000), PARTLY);
     }
@@ -141,14 +143,15 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
             for topic in [PLAIN, ORDERED] {
                 let good = fleet.publish(topic, &neighbour, Kind::Healthy, Duration::ZERO);
                 fleet.within(millis(if topic == PLAIN { 2_500 } else { 4_000 }), |it| {
-                    locked(&it.checker)
+                    it.checker
+                        .lock()
                         .waiting()
                         .all(|(number, _)| number != good)
                 });
             }
         }
         assert_eq!(
-            bad.map(|message| locked(&fleet.checker).callers(message).len()),
+            bad.map(|message| fleet.checker.lock().callers(message).len()),
             [60, 60]
         );
     }
@@ -161,7 +164,7 @@ fn a_message_leaves_a_broken_replica_although_its_lane_is_busy() {
     let mut fleet = fleet(&[ORDERED], 2, 1, Defect::Errors);
     let queue = Queue::published(ORDERED.name);
     let broken = fleet.processes[0].run.context.id;
-    let lane = (0..LANES).find(|lane| locked(&fleet.table).holds(broken, queue, *lane, None));
+    let lane = (0..LANES).find(|lane| fleet.table.lock().holds(broken, queue, *lane, None));
     let keys = (0..).map(|n| format!("key-{n}"));
     let mut keys = keys.filter(|key| Some(LaneKey::of(Some(key)).lane()) == lane);
     let mut publish = |fleet: &Fleet, kind, duration| {
@@ -172,7 +175,7 @@ fn a_message_leaves_a_broken_replica_although_its_lane_is_busy() {
         publish(&fleet, Kind::NeedsNoWork, millis(2_500));
         fleet.wait(millis(400));
     }
-    assert_eq!(locked(&fleet.checker).callers(message).last(), Some(&2));
+    assert_eq!(fleet.checker.lock().callers(message).last(), Some(&2));
 }
 
 #[test]
@@ -190,7 +193,7 @@ fn the_lanes_of_an_enum_come_together_again_after_a_bad_event() {
             );
             fleet.step();
         }
-        let table = locked(&fleet.table);
+        let table = fleet.table.lock();
         let is_whole = |lane: &usize| {
             let holds = |relay| {
                 DOOR.iter()
@@ -222,7 +225,7 @@ fn wait_without_claims(fleet: &mut Fleet, first: Kind) {
     let before = claimed(fleet);
     fleet.wait(millis(20_000));
     assert_eq!(
-        (locked(&fleet.table).rows.len(), claimed(fleet)),
+        (fleet.table.lock().rows.len(), claimed(fleet)),
         (400, before)
     );
 }
@@ -239,8 +242,8 @@ fn keys_behind_a_postponed_event_are_not_claimed_until_it_is_due() {
 fn keys_behind_a_paused_event_are_not_claimed_until_it_is_resumed() {
     RANDOM.set(Some(first_seed()));
     let mut fleet = fleet(&DOOR, 1, 0, Defect::Errors);
-    locked(&fleet.table).paused.insert(DOOR[0].name);
+    fleet.table.lock().paused.insert(DOOR[0].name);
     wait_without_claims(&mut fleet, Kind::Healthy);
-    locked(&fleet.table).paused.clear();
+    fleet.table.lock().paused.clear();
     fleet.within(millis(5_000), Fleet::is_empty);
 }

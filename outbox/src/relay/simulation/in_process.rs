@@ -11,12 +11,11 @@ use super::{
     process::Settings,
     service::{ORDERED, PLAIN, Topic},
 };
-use crate::relay::support::locked;
 
 fn idle_relay(topic: Topic) -> Fleet {
     RANDOM.set(Some(first_seed()));
     let mut fleet = Fleet::new(Settings::usual(vec![topic], false), 0);
-    let mut table = locked(&fleet.table);
+    let mut table = fleet.table.lock();
     table.publisher = Some(tokio::sync::broadcast::Sender::new(32));
     table.has_unwritten_rows = false;
     drop(table);
@@ -30,14 +29,14 @@ fn operations_per_publish(topic: Topic, publish: impl Fn(&mut Fleet)) -> f64 {
     const PUBLISHES: u32 = 20;
     let [idle, busy] = [false, true].map(|publishes| {
         let mut fleet = idle_relay(topic);
-        locked(&fleet.table).operations = 0;
+        fleet.table.lock().operations = 0;
         for _ in 0..PUBLISHES {
             if publishes {
                 publish(&mut fleet);
             }
             fleet.wait(millis(1_300));
         }
-        locked(&fleet.table).operations as f64
+        fleet.table.lock().operations as f64
     });
     (busy - idle) / f64::from(PUBLISHES)
 }
@@ -47,7 +46,7 @@ fn the_polls_end_once_the_published_rows_are_claimed() {
     for topic in [PLAIN, ORDERED] {
         let operations = operations_per_publish(topic, |fleet| {
             let message = fleet.publish(topic, "key", Kind::Healthy, Duration::ZERO);
-            fleet.within(STEP, |it| !locked(&it.checker).callers(message).is_empty());
+            fleet.within(STEP, |it| !it.checker.lock().callers(message).is_empty());
         });
         // A claim and a settle. A publish that coincides with the regular poll may add a probe.
         assert!(operations < 3.0, "{}: {operations}", topic.name);
@@ -58,7 +57,10 @@ fn the_polls_end_once_the_published_rows_are_claimed() {
 fn a_rollback_costs_a_bounded_number_of_polls() {
     for topic in [PLAIN, ORDERED] {
         let operations = operations_per_publish(topic, |fleet| {
-            locked(&fleet.table).publish(topic.name, "key", 0, topic.order.is_some());
+            fleet
+                .table
+                .lock()
+                .publish(topic.name, "key", 0, topic.order.is_some());
         });
         assert!(
             (1.0..=11.0).contains(&operations),

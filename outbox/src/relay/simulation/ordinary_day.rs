@@ -15,7 +15,7 @@ use super::{
     process::Settings,
     service::{DOOR, ORDERED, PLAIN, Topic},
 };
-use crate::{relay::support::locked, row::lane::LANES, store::DbTime};
+use crate::{row::lane::LANES, store::DbTime};
 
 /// A good message is late if it waits longer for its first call. That allows for the poll that notices it, and for one move of its lane.
 const LATE: Duration = millis(2_500);
@@ -65,7 +65,7 @@ fn fleet(topics: &[Topic], relays: usize, listens: bool) -> Fleet {
         fleet.start();
     }
     fleet.wait(millis(15_000));
-    locked(&fleet.table).lane_moves = 0;
+    fleet.table.lock().lane_moves = 0;
     fleet
 }
 
@@ -74,7 +74,7 @@ fn is_good(kind: Kind) -> bool {
 }
 
 fn has_delivered_good_messages(fleet: &Fleet) -> bool {
-    let checker = locked(&fleet.checker);
+    let checker = fleet.checker.lock();
     !checker
         .waiting()
         .any(|(number, _)| is_good(checker.messages[number].kind))
@@ -96,14 +96,14 @@ impl Day {
             fleet.step();
         }
         fleet.within(millis(30_000), has_delivered_good_messages);
-        let checker = locked(&fleet.checker);
+        let checker = fleet.checker.lock();
         let waits = checker.delays.iter().filter_map(|((number, _), wait)| {
             is_good(checker.messages[*number].kind).then_some(*wait)
         });
         Cost {
             late_messages: waits.clone().filter(|wait| *wait > LATE).count(),
             longest_wait: waits.max().expect("there are good messages"),
-            lane_moves: locked(&fleet.table).lane_moves,
+            lane_moves: fleet.table.lock().lane_moves,
         }
     }
 
@@ -224,7 +224,7 @@ pub(super) fn with_all_troubles(seed: u64) {
 /// Keeps the relays succeeding, with one message a second.
 fn trickle(fleet: &mut Fleet, duration: Duration, kind: Kind) {
     for _ in 0..duration.as_secs() {
-        let key = locked(&fleet.checker).messages.len().to_string();
+        let key = fleet.checker.lock().messages.len().to_string();
         fleet.publish(ORDERED, &key, kind, Duration::ZERO);
         fleet.wait(10 * STEP);
     }
@@ -237,7 +237,7 @@ fn the_lane_of_an_unavailable_key_moves_about_once_in_two_minutes() {
     fleet.publish(ORDERED, "offline", Kind::Unavailable, Duration::ZERO);
     trickle(&mut fleet, millis(900_000), Kind::Healthy);
     // Each offer is followed by the move of another lane, which evens the numbers out.
-    let moves = locked(&fleet.table).lane_moves;
+    let moves = fleet.table.lock().lane_moves;
     assert!((2..=24).contains(&moves), "{moves}");
 }
 
@@ -249,7 +249,7 @@ pub(super) fn with_broken_replicas(seed: u64) {
     for broken in [1, 2] {
         let mut fleet = fleet(&[ORDERED], broken + 1, one_in(2));
         let defects = (1..=broken).map(|id| (id, Defect::Errors));
-        locked(&fleet.checker).defects.extend(defects);
+        fleet.checker.lock().defects.extend(defects);
         for number in 0..300 {
             let kind = match number % 10 {
                 0 => Kind::Bad,
@@ -265,7 +265,7 @@ pub(super) fn with_broken_replicas(seed: u64) {
                 trickle(fleet, millis(1_000), Kind::NeedsNoWork);
                 fleet.wait(millis(500));
             }
-            let checker = locked(&fleet.checker);
+            let checker = fleet.checker.lock();
             let waiting = checker
                 .waiting()
                 .map(|(number, _)| checker.messages[number].kind);
@@ -273,7 +273,7 @@ pub(super) fn with_broken_replicas(seed: u64) {
         };
         let waiting = wait_for_good_messages(&mut fleet, millis(600_000));
         assert!(waiting <= 3, "{waiting} of 120 good messages still wait");
-        locked(&fleet.checker).defects.clear();
+        fleet.checker.lock().defects.clear();
         // The delay after the eleventh attempt is at most 17 minutes.
         assert_eq!(wait_for_good_messages(&mut fleet, millis(1_100_000)), 0);
     }
@@ -289,14 +289,12 @@ fn a_key_leaves_the_one_replica_on_which_it_is_still_unavailable() {
             .map(|key| fleet.publish(ORDERED, key, Kind::Unavailable, Duration::ZERO));
         trickle(&mut fleet, millis(20_000), Kind::NeedsNoWork);
         for number in keys {
-            locked(&fleet.checker).messages[number].kind = Kind::Healthy;
+            fleet.checker.lock().messages[number].kind = Kind::Healthy;
         }
-        locked(&fleet.checker)
-            .defects
-            .insert(cut_off, Defect::CutOff);
+        fleet.checker.lock().defects.insert(cut_off, Defect::CutOff);
         // Four outages of at most 30 s each, and the move.
         trickle(&mut fleet, millis(130_000), Kind::NeedsNoWork);
-        let checker = locked(&fleet.checker);
+        let checker = fleet.checker.lock();
         assert!(
             checker.waiting().all(|(number, _)| !keys.contains(&number)),
             "replica {cut_off}"
@@ -316,19 +314,17 @@ fn a_key_leaves_the_one_replica_on_which_it_still_fails_after_its_tenth_attempt(
             ["a", "b", "c"].map(|key| fleet.publish(ORDERED, key, Kind::Bad, Duration::ZERO));
         while keys
             .iter()
-            .any(|it| locked(&fleet.checker).callers(*it).len() < 10)
+            .any(|it| fleet.checker.lock().callers(*it).len() < 10)
         {
             trickle(&mut fleet, millis(1_000), Kind::NeedsNoWork);
         }
         for number in keys {
-            locked(&fleet.checker).messages[number].kind = Kind::Healthy;
+            fleet.checker.lock().messages[number].kind = Kind::Healthy;
         }
-        locked(&fleet.checker)
-            .defects
-            .insert(broken, Defect::Errors);
+        fleet.checker.lock().defects.insert(broken, Defect::Errors);
         // This is too short for the messages to use up their attempts.
         trickle(&mut fleet, millis(45_000), Kind::NeedsNoWork);
-        let checker = locked(&fleet.checker);
+        let checker = fleet.checker.lock();
         assert!(
             checker.waiting().all(|(number, _)| !keys.contains(&number)),
             "replica {broken}"
@@ -346,11 +342,11 @@ fn late_attempts_of_bad_messages_delay_no_other_key() {
         trickle(&mut fleet, millis(1_000), Kind::Healthy);
     }
     trickle(&mut fleet, millis(600_000), Kind::Healthy);
-    let early = locked(&fleet.checker).messages.len();
-    locked(&fleet.table).lane_moves = 0;
+    let early = fleet.checker.lock().messages.len();
+    fleet.table.lock().lane_moves = 0;
     trickle(&mut fleet, millis(2_400_000), Kind::Healthy);
-    let moves = locked(&fleet.table).lane_moves;
-    let checker = locked(&fleet.checker);
+    let moves = fleet.table.lock().lane_moves;
+    let checker = fleet.checker.lock();
     let later = checker
         .delays
         .iter()
@@ -371,7 +367,7 @@ fn a_bad_message_moves_its_lane_at_most_five_times_after_its_tenth_attempt() {
         fleet.wait(millis(15_000));
         let bad = fleet.publish(ORDERED, "bad", Kind::Bad, Duration::ZERO);
         let moves = [10, 60].map(|attempts| {
-            while locked(&fleet.checker).callers(bad).len() < attempts {
+            while fleet.checker.lock().callers(bad).len() < attempts {
                 if has_traffic {
                     trickle(&mut fleet, millis(1_000), Kind::Healthy)
                 } else {
@@ -380,7 +376,7 @@ fn a_bad_message_moves_its_lane_at_most_five_times_after_its_tenth_attempt() {
                 assert!(fleet.now.since(DbTime::default()) < millis(600_000));
             }
             // The move that evens the numbers out may come later, so this counts the changes of the message's relay.
-            let callers = locked(&fleet.checker).callers(bad);
+            let callers = fleet.checker.lock().callers(bad);
             callers.windows(2).filter(|pair| pair[0] != pair[1]).count()
         });
         assert!(moves[0] > 0 && moves[1] <= moves[0] + 5, "{moves:?}");

@@ -1,10 +1,8 @@
 //! A simulated process: one real relay on a runtime of its own.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{runtime::Runtime, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +19,6 @@ use crate::{
         builder::config::Config,
         run::{Common, Run},
         setup::{Setup, assemble::setup_of},
-        support::locked,
     },
     store::{
         DbTime,
@@ -182,8 +179,8 @@ impl Process {
         let clock = (Instant::now(), now);
         let condition = Arc::clone(&network);
         let of_crashes = Arc::clone(checker);
-        let transmit = move || match *locked(&condition) {
-            _ if locked(&of_crashes).crashed.contains(&id) => (STORE_TIMEOUT, true),
+        let transmit = move || match *condition.lock() {
+            _ if of_crashes.lock().crashed.contains(&id) => (STORE_TIMEOUT, true),
             Network::Good => (millis(1 + below(3)), false),
             Network::Slow if one_in(30) => (STORE_TIMEOUT, false),
             Network::Slow => (millis(below(300)), false),

@@ -5,12 +5,9 @@
 //! 3. One row stays locked, or one call hangs, and everything else must advance within a shorter bound.
 //! 4. The table must become empty.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{
@@ -21,7 +18,6 @@ use super::{
     service::{ORDERED, PLAIN, Topic},
 };
 use crate::{
-    relay::support::locked,
     row::lane::LaneKey,
     store::{DbTime, memory::Table},
 };
@@ -70,13 +66,13 @@ pub(super) fn run(seed: u64) -> Vec<Call> {
     it.recover();
     it.lasting_fault();
     let since = it.now;
-    while locked(&it.checker).waiting().next().is_some() {
+    while it.checker.lock().waiting().next().is_some() {
         it.step();
         it.check_progress(since, RECOVERY, |_| false);
     }
-    assert!(locked(&it.table).rows.is_empty(), "seed {seed} leaves rows");
+    assert!(it.table.lock().rows.is_empty(), "seed {seed} leaves rows");
     it.processes.clear();
-    std::mem::take(&mut locked(&it.checker).calls)
+    std::mem::take(&mut it.checker.lock().calls)
 }
 
 impl Scenario {
@@ -103,7 +99,7 @@ impl Scenario {
             temporary: Vec::new(),
             disrupted: BTreeMap::new(),
         };
-        locked(&it.checker).concurrency = it.settings.concurrency;
+        it.checker.lock().concurrency = it.settings.concurrency;
         it.processes = (0..pick(&[1, 2, 3])).map(|_| it.start()).collect();
         it
     }
@@ -150,7 +146,7 @@ impl Scenario {
         let process = &mut self.processes[index];
         let temporary = match below(7) {
             0 | 1 => {
-                let mut table = locked(&self.table);
+                let mut table = self.table.lock();
                 let nth = below(table.rows.len());
                 let Some(row) = table.rows.values_mut().nth(nth) else {
                     return;
@@ -164,18 +160,19 @@ impl Scenario {
                     Destination::Flaky(50),
                     Destination::Flaky(90),
                 ]);
-                locked(&self.checker)
+                self.checker
+                    .lock()
                     .destinations
                     .insert(topic.name, destination);
                 Temporary::Outage(topic.name)
             }
             _ => {
                 match below(6) {
-                    0 => drop(locked(&self.checker).crashed.insert(process.id)),
+                    0 => drop(self.checker.lock().crashed.insert(process.id)),
                     1 => process.run.context.stop.cancel(),
                     2 => process.is_frozen = true,
                     _ => {
-                        *locked(&process.network) =
+                        *process.network.lock() =
                             pick(&[Network::Slow, Network::Lossy, Network::Down])
                     }
                 }
@@ -199,9 +196,11 @@ impl Scenario {
             if phase == 1 {
                 self.inherit_suspect();
             }
-            let published = locked(&self.checker).messages.len();
+            let published = self.checker.lock().messages.len();
             while self.now < since
-                || locked(&self.checker)
+                || self
+                    .checker
+                    .lock()
                     .waiting()
                     .any(|(number, _)| number < published)
             {
@@ -216,7 +215,7 @@ impl Scenario {
     /// Adds a message that was in flight when other relays crashed, so that a busy relay has to make way for it.
     fn inherit_suspect(&mut self) {
         self.publish(PLAIN, Some("suspect"), Kind::Healthy, millis(300));
-        let mut table = locked(&self.table);
+        let mut table = self.table.lock();
         let row = table
             .rows
             .values_mut()
@@ -231,7 +230,7 @@ impl Scenario {
         // The row is locked during its delivery, or during its backoff.
         let kind = pick(&[Kind::Healthy, Kind::FailsOnce, Kind::Hangs]);
         let since = self.now;
-        locked(&self.checker).is_hanging = true;
+        self.checker.lock().is_hanging = true;
         // The longer call outlasts its lease, which the lock can keep from being renewed.
         self.publish(
             ORDERED,
@@ -251,13 +250,15 @@ impl Scenario {
             .map(|n| format!("neighbour-{n}"))
             .find(|key| lane(key) == lane(VICTIM));
         while self.now.since(since) < CONFINED + millis(12_000) {
-            if let Some(first) = locked(&self.table)
+            if let Some(first) = self
+                .table
+                .lock()
                 .rows
                 .values_mut()
                 .find(|row| row.key == VICTIM)
             {
                 first.is_locked |= (kind == Kind::Healthy
-                    && locked(&self.checker).was_called(first.id))
+                    && self.checker.lock().was_called(first.id))
                     || first.blocked_key.is_some();
             }
             if one_in(20) {
@@ -267,8 +268,9 @@ impl Scenario {
             self.step();
             self.check_progress(since, CONFINED, is_affected);
         }
-        locked(&self.checker).is_hanging = false;
-        locked(&self.table)
+        self.checker.lock().is_hanging = false;
+        self.table
+            .lock()
             .rows
             .values_mut()
             .for_each(|row| row.is_locked = false);
@@ -290,7 +292,9 @@ impl Scenario {
             }
         }
         if let Some(topic) = self.backlog {
-            let waiting = locked(&self.table)
+            let waiting = self
+                .table
+                .lock()
                 .rows
                 .values()
                 .filter(|row| row.queue.topic == topic.name)
@@ -304,8 +308,8 @@ impl Scenario {
     }
 
     fn publish(&mut self, topic: Topic, key: Option<&str>, kind: Kind, duration: Duration) {
-        let mut checker = locked(&self.checker);
-        let mut table = locked(&self.table);
+        let mut checker = self.checker.lock();
+        let mut table = self.table.lock();
         let commits_late = key.is_none() && one_in(15);
         let key = match topic.order {
             Some(_) => key.map_or_else(|| format!("key-{}", below(12)), str::to_owned),
@@ -341,13 +345,12 @@ impl Scenario {
         self.now = from.plus(STEP);
         for index in 0..self.processes.len() {
             let process = &mut self.processes[index];
-            if !process.step(from, self.now) || locked(&self.checker).crashed.contains(&process.id)
-            {
+            if !process.step(from, self.now) || self.checker.lock().crashed.contains(&process.id) {
                 self.processes[index] = self.start();
             }
         }
-        let mut checker = locked(&self.checker);
-        let mut table = locked(&self.table);
+        let mut checker = self.checker.lock();
+        let mut table = self.table.lock();
         table.now = self.now;
         for row in table.rows.values() {
             if row
@@ -370,7 +373,7 @@ impl Scenario {
                 Temporary::Outage(topic) => drop(checker.destinations.remove(topic)),
                 Temporary::Disruption(index) => {
                     self.processes[index].is_frozen = false;
-                    *locked(&self.processes[index].network) = Network::Good;
+                    *self.processes[index].network.lock() = Network::Good;
                 }
             }
         }
@@ -383,14 +386,15 @@ impl Scenario {
     }
 
     fn check_progress(&self, since: DbTime, bound: Duration, is_exempt: impl Fn(&Message) -> bool) {
-        let checker = locked(&self.checker);
+        let checker = self.checker.lock();
         for (number, advanced_at) in checker.waiting() {
             let message = &checker.messages[number];
             assert!(
                 self.now.since(since.max(advanced_at)) <= bound || is_exempt(message),
                 "{}: no progress for {bound:?}: {message:?} in {:?}",
                 self.describe(),
-                locked(&self.table)
+                self.table
+                    .lock()
                     .rows
                     .values()
                     .filter(|row| row.number == number)

@@ -1,8 +1,9 @@
 //! The simulated service: its topics, its handlers and its sink.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -14,7 +15,6 @@ use super::{
 use crate::{
     Delivery, HandlerError, Router, State,
     handler::Batch,
-    relay::support::locked,
     sink::{Outgoing, Sink},
     store::memory::MemoryStore,
 };
@@ -187,7 +187,7 @@ struct Call<'s>(&'s Service, usize);
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        locked(&self.0.checker).call_ended(self.1);
+        self.0.checker.lock().call_ended(self.1);
     }
 }
 
@@ -195,7 +195,9 @@ impl Service {
     fn call(&self, rows: &[Uuid]) -> Call<'_> {
         Call(
             self,
-            locked(&self.checker).call_started(&mut self.store.table(), rows),
+            self.checker
+                .lock()
+                .call_started(&mut self.store.table(), rows),
         )
     }
 
@@ -203,13 +205,13 @@ impl Service {
     async fn handle(&self, delivery: &Delivery) -> Result<(), HandlerError> {
         let row = delivery.id();
         let has_transaction = {
-            let checker = locked(&self.checker);
+            let checker = self.checker.lock();
             checker.handlers_commit && checker.message_of(row).kind != Kind::NeedsNoWork
         };
         let settled = has_transaction.then(|| delivery.settle_in_simulation());
         self.deliver(row, delivery.attempt()).await?;
         if let Some(lease) = settled {
-            let mut checker = locked(&self.checker);
+            let mut checker = self.checker.lock();
             if self.store.table().delete_held(lease) {
                 checker.committed.insert(row);
             }
@@ -218,12 +220,12 @@ impl Service {
     }
 
     async fn deliver(&self, row: Uuid, attempt: u32) -> Result<(), HandlerError> {
-        let message = locked(&self.checker).message_of(row);
+        let message = self.checker.lock().message_of(row);
         sleep(message.duration).await;
-        while message.kind == Kind::Hangs && locked(&self.checker).is_hanging {
+        while message.kind == Kind::Hangs && self.checker.lock().is_hanging {
             sleep(millis(500)).await;
         }
-        let mut checker = locked(&self.checker);
+        let mut checker = self.checker.lock();
         if let Kind::Postponed(delay) = message.kind
             && checker.postponed.insert(row)
         {
@@ -255,8 +257,8 @@ impl Service {
     }
 
     async fn send(&self, outgoing: Outgoing) {
-        let message = locked(&self.checker).message_of(outgoing.id());
-        let is_flaky = matches!(locked(&self.checker).destination(message.topic), Destination::Flaky(percent) if below(100) < percent);
+        let message = self.checker.lock().message_of(outgoing.id());
+        let is_flaky = matches!(self.checker.lock().destination(message.topic), Destination::Flaky(percent) if below(100) < percent);
         if is_flaky || message.kind == Kind::Refused {
             return outgoing.ambiguous(HandlerError::retry("504"));
         }

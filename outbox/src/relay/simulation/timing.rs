@@ -12,7 +12,6 @@ use super::{
     service::{FEATURES, ORDERED, PLAIN},
 };
 use crate::{
-    relay::support::locked,
     row::{lane::LaneKey, route::Queue},
     store::Notification,
 };
@@ -44,7 +43,7 @@ fn an_unresponsive_database_delays_a_shutdown_by_at_most_two_seconds() {
             fleet.publish(ORDERED, "key", Kind::Healthy, millis(20_000));
             fleet.wait(millis(1_500));
         }
-        *locked(&fleet.processes[0].network) = Network::Silent;
+        *fleet.processes[0].network.lock() = Network::Silent;
         fleet.wait(millis(below(1_500)));
         fleet.processes[0].run.context.stop.cancel();
         fleet.within(millis(2_000 + 1_000 * calls), Fleet::has_stopped);
@@ -58,7 +57,7 @@ fn a_commit_is_noticed_within_the_poll_interval() {
             fleet.publish(topic, "key", Kind::Healthy, Duration::ZERO);
         }
         fleet.within(fleet.settings.poll_interval + STEP, |it| {
-            locked(&it.checker).calls.len() == 2
+            it.checker.lock().calls.len() == 2
         });
     }
 }
@@ -70,9 +69,9 @@ fn an_idle_relay_sends_at_most_four_operations_a_second() {
     let seconds = 30;
     let mut fleet = Fleet::new(Settings::usual(FEATURES.concat(), true), relays);
     fleet.wait(millis(30_000));
-    locked(&fleet.table).operations = 0;
+    fleet.table.lock().operations = 0;
     fleet.wait(millis(1_000 * seconds));
-    let operations = locked(&fleet.table).operations;
+    let operations = fleet.table.lock().operations;
     assert!(
         (1..=4 * relays * seconds).contains(&operations),
         "{operations}"
@@ -88,7 +87,7 @@ fn a_start_and_a_stop_take_no_operations_for_further_ordered_topics() {
         fleet.wait(millis(800));
         fleet.processes[0].run.context.stop.cancel();
         fleet.within(millis(2_000), Fleet::has_stopped);
-        locked(&fleet.table).operations
+        fleet.table.lock().operations
     };
     assert_eq!(operations(&[0, 7]), operations(&[0, 4, 5, 7]));
 }
@@ -127,7 +126,7 @@ fn a_message_waits_at_most_two_seconds_for_frozen_relays() {
     for _ in 0..20 {
         let message = fleet.publish(PLAIN, "", Kind::Healthy, Duration::ZERO);
         fleet.within(millis(2_000), |it| {
-            !locked(&it.checker).callers(message).is_empty()
+            !it.checker.lock().callers(message).is_empty()
         });
         fleet.wait(millis(below(1_500)));
     }
@@ -140,7 +139,10 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
     let queue = Queue::published(ORDERED.name);
     let lane = LaneKey::of(Some("short")).lane();
     let holds = |fleet: &Fleet, relay: usize| {
-        locked(&fleet.table).holds(fleet.processes[relay].run.context.id, queue, lane, None)
+        fleet
+            .table
+            .lock()
+            .holds(fleet.processes[relay].run.context.id, queue, lane, None)
     };
     for _ in 0..10 {
         let mut settings = Settings::usual(vec![ORDERED], true);
@@ -150,14 +152,14 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
         let short = millis(2_000 + below(4_000));
         fleet.publish(ORDERED, "short", Kind::Healthy, short);
         fleet.publish(ORDERED, "long", Kind::Healthy, millis(20_000));
-        fleet.within(millis(5_000), |it| locked(&it.checker).calls.len() == 2);
+        fleet.within(millis(5_000), |it| it.checker.lock().calls.len() == 2);
         fleet.start();
         fleet.processes[0].run.context.stop.cancel();
         fleet.wait(short - 3 * STEP);
         assert!(holds(&fleet, 0));
 
         fleet.processes[1].is_frozen = true;
-        locked(&fleet.table).notifications.push(Notification::Lost);
+        fleet.table.lock().notifications.push(Notification::Lost);
         fleet.within(millis(1_000), |it| !holds(it, 0));
         fleet.processes[1].is_frozen = false;
         fleet.within(3 * STEP, |it| holds(it, 1));

@@ -1,10 +1,11 @@
 //! What every task of a run needs: the settings, the connections and the stop signal.
 
 use std::{
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -16,7 +17,6 @@ use crate::{
         connection::{Connection, SharedSessions, with_short_lock_wait},
         setup::{Setup, served::Served},
         status::{counts::Counters, health::Running},
-        support::locked,
     },
     store::{Limits, Verdict},
 };
@@ -102,11 +102,11 @@ impl RunContext {
 
     /// Makes a drain fail with this error, once it has delivered the other messages.
     pub(crate) fn fail_at_the_end(&self, error: Error) {
-        locked(&self.drain_error).get_or_insert(error);
+        self.drain_error.lock().get_or_insert(error);
     }
 
     pub(crate) fn take_drain_error(&self) -> Option<Error> {
-        locked(&self.drain_error).take()
+        self.drain_error.lock().take()
     }
 
     /// Whether this is a drain that waits for the next trial of an unavailable handler.
@@ -135,7 +135,7 @@ impl RunContext {
         if self.mode != Mode::Drain || self.setup.config.is_in_test_kit {
             return;
         }
-        let mut unfinished = locked(&self.counters.unfinished);
+        let mut unfinished = self.counters.unfinished.lock();
         match verdict {
             Verdict::Retry { .. }
             | Verdict::Postpone { .. }

@@ -2,12 +2,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use slab::Slab;
 use tokio::{
     sync::{Notify, watch},
@@ -18,10 +19,7 @@ use uuid::Uuid;
 use super::lanes::{LaneSlot, LaneStates};
 use crate::{
     handler::lease::Lease,
-    relay::{
-        scheduler::{capacity::Capacity, limits::HandlerSlot, memory::HeldBytes},
-        support::locked,
-    },
+    relay::scheduler::{capacity::Capacity, limits::HandlerSlot, memory::HeldBytes},
     store::{LeaseId, Settlement},
 };
 
@@ -129,7 +127,7 @@ impl InFlight {
         self.used.fetch_add(weight, Ordering::Relaxed);
         self.unordered
             .fetch_add(usize::from(lane.is_none()), Ordering::Relaxed);
-        let index = locked(&self.leases).0.insert(Held {
+        let index = self.leases.lock().0.insert(Held {
             id,
             written: lease.deadline(),
             attempt,
@@ -151,7 +149,7 @@ impl InFlight {
 
     /// Removes rows. Returns the attempt number of each, or `None` for a row that had already been removed.
     pub(crate) fn remove_all(&self, ids: impl IntoIterator<Item = Ticket>) -> Vec<Option<u32>> {
-        let mut leases = locked(&self.leases);
+        let mut leases = self.leases.lock();
         let mut weight = 0;
         let mut unordered = 0;
         let attempts = ids.into_iter().map(|id| {
@@ -172,7 +170,7 @@ impl InFlight {
     pub(crate) fn lose(&self, id: Ticket) -> bool {
         if let Some(Held {
             lane: Some(lane), ..
-        }) = locked(&self.leases).get(id)
+        }) = self.leases.lock().get(id)
         {
             lane.lose();
         }
@@ -181,7 +179,7 @@ impl InFlight {
 
     /// Records that a row's outcome has to wait. An ordered row then frees its capacity, because its lane limits the number of such rows.
     pub(crate) fn park(&self, id: Ticket) {
-        if let Some(held) = locked(&self.leases).get(id) {
+        if let Some(held) = self.leases.lock().get(id) {
             held.is_parked = true;
             held.bytes = None;
             if held.lane.is_some() {
@@ -195,7 +193,7 @@ impl InFlight {
 
     /// Records that the only row that is not parked is having an isolated run.
     pub(crate) fn mark_isolated(&self) {
-        for (_, held) in &mut locked(&self.leases).0 {
+        for (_, held) in &mut self.leases.lock().0 {
             if !held.is_parked {
                 held.is_isolated = true;
             }
@@ -204,13 +202,13 @@ impl InFlight {
 
     /// Whether the outcome of an isolated run is still to be recorded. Another crash could then dead-letter that message.
     pub(crate) fn has_isolated(&self) -> bool {
-        let leases = locked(&self.leases);
+        let leases = self.leases.lock();
         !leases.0.is_empty() && leases.0.iter().any(|(_, held)| held.is_isolated)
     }
 
     /// Whether no row is in flight, apart from those with parked outcomes.
     pub(crate) fn is_idle(&self) -> bool {
-        let leases = locked(&self.leases);
+        let leases = self.leases.lock();
         leases.0.is_empty() || leases.0.iter().all(|(_, held)| held.is_parked)
     }
 
@@ -225,7 +223,7 @@ impl InFlight {
 
     /// Visits the in-flight rows of all ordered topics.
     pub(crate) fn each_ordered(&self, mut visit: impl FnMut(Uuid, &LaneSlot)) {
-        for (_, held) in &locked(&self.leases).0 {
+        for (_, held) in &self.leases.lock().0 {
             if let Some(slot) = &held.lane {
                 visit(held.id.message, slot);
             }
@@ -234,7 +232,7 @@ impl InFlight {
 
     /// Whether the row is in an order group in which another relay may be waiting for it.
     pub(crate) fn concerns_others(&self, id: Ticket) -> bool {
-        let mut leases = locked(&self.leases);
+        let mut leases = self.leases.lock();
         let place = leases
             .get(id)
             .and_then(|held| held.lane.as_ref()?.place.as_ref());
@@ -246,7 +244,7 @@ impl InFlight {
     }
 
     pub(crate) fn len(&self) -> usize {
-        locked(&self.leases).0.len()
+        self.leases.lock().0.len()
     }
 
     /// Waits until no row is in flight.
@@ -259,7 +257,8 @@ impl InFlight {
     /// Waits until no outcome is waiting to be recorded.
     pub(crate) async fn settled(&self) {
         let settling = || {
-            locked(&self.leases)
+            self.leases
+                .lock()
                 .0
                 .iter()
                 .any(|(_, held)| held.lease.is_settling())
@@ -315,7 +314,7 @@ impl InFlight {
 
     /// The leases whose deadline comes before `until`.
     pub(crate) fn ending_before(&self, until: Instant) -> Vec<Ticket> {
-        let leases = locked(&self.leases);
+        let leases = self.leases.lock();
         leases
             .0
             .iter()
@@ -329,7 +328,7 @@ impl InFlight {
 
     /// Returns, for each of these rows, whether its lease is still valid at `now`.
     pub(crate) fn hold(&self, ids: impl Iterator<Item = Ticket>, now: Instant) -> Vec<bool> {
-        let mut leases = locked(&self.leases);
+        let mut leases = self.leases.lock();
         let is_held = |id| {
             leases
                 .get(id)
@@ -340,7 +339,7 @@ impl InFlight {
 
     /// Extends a row's lease to `deadline`.
     pub(crate) fn extend(&self, id: Ticket, deadline: Instant) {
-        if let Some(held) = locked(&self.leases).get(id) {
+        if let Some(held) = self.leases.lock().get(id) {
             held.written = deadline;
             held.lease.extend(deadline);
         }
@@ -353,7 +352,7 @@ impl InFlight {
     /// so on. A hanging handler is therefore still stopped, while a handler whose own transaction holds the lock eventually gets
     /// enough time.
     pub(crate) fn keep(&self, id: Ticket, life: Duration) {
-        if let Some(held) = locked(&self.leases).get(id) {
+        if let Some(held) = self.leases.lock().get(id) {
             let longer = life.saturating_mul(1 << held.attempt.saturating_sub(1).min(16));
             let end = held.written.checked_add(longer).unwrap_or(held.written);
             held.lease.extend(end.min(Instant::now() + life / 2));
@@ -364,7 +363,9 @@ impl InFlight {
     /// settle holds the lock. The lock excludes other relays even better than a lease, so the lease counts as renewed. The fencing
     /// token still decides whether the settle succeeds.
     pub(crate) fn extend_settling(&self, id: Ticket, deadline: Instant) {
-        let settling = locked(&self.leases)
+        let settling = self
+            .leases
+            .lock()
             .get(id)
             .is_some_and(|held| held.lease.is_settling() || held.lease.is_in_tx());
         if settling {
@@ -379,7 +380,7 @@ impl InFlight {
         if self.is_in_tx(id) {
             return self.extend(id, deadline);
         }
-        if let Some(held) = locked(&self.leases).get(id)
+        if let Some(held) = self.leases.lock().get(id)
             && !held.lease.is_settling()
         {
             held.lease.take();
@@ -388,7 +389,7 @@ impl InFlight {
 
     /// Whether the handler has settled the row in its own transaction.
     pub(crate) fn is_in_tx(&self, id: Ticket) -> bool {
-        let mut leases = locked(&self.leases);
+        let mut leases = self.leases.lock();
         leases.get(id).is_some_and(|held| held.lease.is_in_tx())
     }
 }

@@ -8,12 +8,13 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{context::RunContext, wake::Wake};
@@ -25,7 +26,6 @@ use crate::{
             shifts::{Place, Shifts},
             step_back::{Peer, StepBack},
         },
-        support::locked,
     },
     row::route::Queue,
     store::{ALIVE, LiveRelay, Participation, RouteReport},
@@ -102,11 +102,11 @@ impl Peers {
     }
 
     pub(crate) fn step_back(&self, route: usize) -> MutexGuard<'_, StepBack> {
-        locked(&self.workloads[self.of_routes[route]].step_back)
+        self.workloads[self.of_routes[route]].step_back.lock()
     }
 
     pub(crate) fn shifts(&self) -> MutexGuard<'_, Shifts> {
-        locked(&self.shifts)
+        self.shifts.lock()
     }
 
     pub(crate) fn set_listening(&self, is_listening: bool) {
@@ -131,7 +131,7 @@ impl Peers {
 
     /// Records that a heartbeat has stored these reports.
     pub(crate) fn has_reported(&self, reports: Vec<RouteReport>) {
-        *locked(&self.reported) = reports;
+        *self.reported.lock() = reports;
         self.review_soon();
     }
 
@@ -159,7 +159,7 @@ impl Peers {
         connection: &mut Connection,
         max_age: Duration,
     ) -> Result<View, Error> {
-        let known = locked(&self.view).clone();
+        let known = self.view.lock().clone();
         if let Some(view) = known.filter(|view| view.read_at.elapsed() < max_age) {
             return Ok(view);
         }
@@ -179,7 +179,7 @@ impl Peers {
             read_at,
             relays: relays.into(),
         };
-        let mut known = locked(&self.view);
+        let mut known = self.view.lock();
         // Another task may have read the register meanwhile.
         if known.as_ref().is_none_or(|known| known.read_at <= read_at) {
             self.apply(&view);
@@ -244,7 +244,7 @@ impl Peers {
                         succeeded_at: report.succeeded_ms_ago.and_then(time),
                     })
                 });
-            locked(step_back).set_peers(peers.collect::<Vec<_>>());
+            step_back.lock().set_peers(peers.collect::<Vec<_>>());
         }
         let place = |route: usize| {
             let others = entries(route).iter().filter(|it| {

@@ -6,19 +6,15 @@
 //! A claim from a lane cannot tell in advance that a row is a suspect. That row moves to its key's queue, and is claimed again from there
 //! with `unsettled = 2`. Restoring a lane counts a third crash only for a row with that mark.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{context::RunContext, in_flight::InFlight};
 use crate::relay::{
     Mode,
     scheduler::isolation::{Claimant, Isolation, Request},
-    support::locked,
 };
 
 /// What the runs of all outboxes of a relay share.
@@ -53,9 +49,9 @@ impl SharedPermits {
     }
 
     fn updated(&self) -> MutexGuard<'_, Isolation> {
-        let mut isolation = locked(&self.isolation);
+        let mut isolation = self.isolation.lock();
         // Read under the lock, so that each claim is seen either by its permit or by its rows.
-        let runs = locked(&self.in_flight);
+        let runs = self.in_flight.lock();
         let is_idle = runs.values().all(|rows| rows.is_idle());
         let is_safe_to_crash = is_idle && !runs.values().any(|rows| rows.has_isolated());
         isolation.update(Instant::now(), is_idle, is_safe_to_crash);
@@ -70,8 +66,11 @@ impl ClaimPermits {
         shared: Arc<SharedPermits>,
     ) -> Self {
         let tasks = [!run.setup.routes.is_empty(), !run.setup.ordered.is_empty()];
-        let run = locked(&shared.isolation).add_run(tasks, run.mode == Mode::Serve, Instant::now());
-        locked(&shared.in_flight).insert(run, Arc::clone(in_flight));
+        let run = shared
+            .isolation
+            .lock()
+            .add_run(tasks, run.mode == Mode::Serve, Instant::now());
+        shared.in_flight.lock().insert(run, Arc::clone(in_flight));
         Self {
             shared,
             run,
@@ -154,14 +153,14 @@ impl ClaimPermits {
     }
 
     fn isolation(&self) -> MutexGuard<'_, Isolation> {
-        locked(&self.shared.isolation)
+        self.shared.isolation.lock()
     }
 }
 
 impl Drop for ClaimPermits {
     fn drop(&mut self) {
         // In this order, because the next run gets the same number.
-        locked(&self.shared.in_flight).remove(&self.run);
+        self.shared.in_flight.lock().remove(&self.run);
         self.isolation().remove_run(self.run);
         self.shared.changed.notify_waiters();
     }
@@ -169,7 +168,7 @@ impl Drop for ClaimPermits {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        locked(&self.shared.isolation).claim_ended();
+        self.shared.isolation.lock().claim_ended();
         self.shared.changed.notify_waiters();
     }
 }

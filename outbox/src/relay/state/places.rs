@@ -6,17 +6,18 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use foldhash::fast::RandomState;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::in_flight::InFlight;
-use crate::{relay::support::locked, row::lane::LaneKey, store::Position};
+use crate::{row::lane::LaneKey, store::Position};
 
 /// Failures are remembered for classes of keys, because a key's entry ends with its last row.
 const CLASSES: u64 = 1_021;
@@ -68,7 +69,7 @@ pub(crate) struct Place {
 
 impl Places {
     pub(crate) fn now(&self) -> u64 {
-        locked(&self.0).clock
+        self.0.lock().clock
     }
 
     /// Adds a row. The rows of one claim must be added in due order.
@@ -79,7 +80,7 @@ impl Places {
         position: Position,
         proof: Option<Proof>,
     ) -> Arc<Place> {
-        let mut state = locked(&self.0);
+        let mut state = self.0.lock();
         state.clock += 1;
         let claimed_at = state.clock;
         let rows = state.keys.entry(key).or_default();
@@ -105,7 +106,7 @@ impl Places {
 
     /// The ids of the rows that are certain to leave without help from a later message.
     pub(crate) fn advancing(&self) -> HashSet<Uuid> {
-        let state = locked(&self.0);
+        let state = self.0.lock();
         let rows = state.keys.values().flatten();
         rows.filter(|it| !it.is_late)
             .map(|it| it.position.2)
@@ -130,7 +131,7 @@ impl Place {
             let has_left = {
                 let State {
                     keys, failed_at, ..
-                } = &mut *locked(&self.places.0);
+                } = &mut *self.places.0.lock();
                 let failed_at = failed_at.get(self.class()).copied().unwrap_or_default();
                 let is_proven = self.proof.is_some_and(|proof| failed_at <= proof.since);
                 let Some(rows) = keys.get_mut(&self.key).filter(|_| is_proven) else {
@@ -164,7 +165,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let state = &mut *locked(&self.places.0);
+        let state = &mut *self.places.0.lock();
         if self.has_failed.load(Ordering::Acquire) {
             state.clock += 1;
             state.failed_at.resize(CLASSES as usize, 0);

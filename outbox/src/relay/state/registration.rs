@@ -14,13 +14,11 @@
 //! subscribers and groups before it claims. Like a restart, that undoes an `unsubscribe` of a handler that the relay still has.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::context::RunContext;
@@ -30,7 +28,6 @@ use crate::{
         Mode,
         connection::{Connection, with_session},
         setup::{served::Part, services::Rules},
-        support::locked,
     },
     store::{ALIVE, DbTime, OwnSubscribers},
 };
@@ -76,12 +73,12 @@ impl RegistrationState {
     }
 
     pub(crate) fn since(&self) -> DbTime {
-        *locked(&self.since)
+        *self.since.lock()
     }
 
     /// Records that the row was written after this time of the database.
     pub(crate) fn written_after(&self, time: DbTime) {
-        *locked(&self.since) = time.minus(CLOCK_TOLERANCE);
+        *self.since.lock() = time.minus(CLOCK_TOLERANCE);
     }
 
     pub(crate) fn is_recovering(&self) -> bool {
@@ -101,7 +98,7 @@ impl RegistrationState {
 
     /// Requests a check because subscribers have disappeared.
     pub(crate) fn lost_subscribers(&self) {
-        *locked(&self.lost_at) = Some(Instant::now());
+        *self.lost_at.lock() = Some(Instant::now());
         self.request_check();
     }
 
@@ -135,7 +132,12 @@ impl RunContext {
         connection: &mut Connection,
     ) -> Result<(), Error> {
         self.join_if_restored(connection).await?;
-        if locked(&self.registration.held_until).is_some_and(|until| Instant::now() < until) {
+        if self
+            .registration
+            .held_until
+            .lock()
+            .is_some_and(|until| Instant::now() < until)
+        {
             return Err(Error::config(format!(
                 "the tables were probably restored, so this relay waits {} s for the other services to register their subscribers again",
                 TIME_FOR_OTHERS.as_secs()
@@ -182,7 +184,7 @@ impl RunContext {
             return Ok(());
         }
         if !state.is_recovering.swap(true, SeqCst) {
-            *locked(&state.held_until) = self
+            *state.held_until.lock() = self
                 .has_had_subscribers()
                 .then(|| Instant::now() + TIME_FOR_OTHERS);
             tracing::warn!(
@@ -190,7 +192,7 @@ impl RunContext {
                  subscribers and order groups again"
             );
         }
-        let lost_at = *locked(&state.lost_at);
+        let lost_at = *state.lost_at.lock();
         if let Some(lost_at) = lost_at {
             tokio::time::sleep_until(lost_at + TIME_TO_FILL).await;
         }

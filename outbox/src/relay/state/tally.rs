@@ -2,11 +2,12 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use foldhash::fast::RandomState;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
@@ -79,7 +80,7 @@ impl Tallies {
     pub(crate) fn has_failures(&self) -> bool {
         self.queues
             .values()
-            .any(|(tally, _)| locked(tally).current.figures.failed > 0)
+            .any(|(tally, _)| tally.lock().current.figures.failed > 0)
     }
 
     /// Counts a call that starts `now`, whose oldest message has been due for `delay`.
@@ -103,7 +104,7 @@ impl Tallies {
         let mut activity = Vec::new();
         let now = self.began.elapsed();
         for (name, (tally, limiter)) in &self.queues {
-            let (interval, work) = locked(tally).take(now);
+            let (interval, work) = tally.lock().take(now);
             let ended = interval.figures;
             let length = now.saturating_sub(interval.began);
             let queue = Queue::parse(name);
@@ -126,7 +127,7 @@ impl Tallies {
 
     fn change(&self, name: &str, change: impl FnOnce(&mut Tally)) {
         if let Some((tally, _)) = self.queues.get(name) {
-            change(&mut locked(tally));
+            change(&mut tally.lock());
         }
     }
 }
@@ -167,8 +168,4 @@ impl Drop for Call<'_> {
             tally.current.call_time += took;
         });
     }
-}
-
-fn locked(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,15 +2,13 @@
 
 use std::{
     collections::HashSet,
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::{relay::support::locked, store::Unrouted};
+use crate::store::Unrouted;
 
 /// Counts of a relay's work since it was started.
 #[derive(Debug, Clone, Copy, Default, Eq)]
@@ -122,7 +120,7 @@ impl Counters {
             lease_lost: read(&self.lease_lost),
             panicked: read(&self.panicked),
             remaining: read(&self.remaining),
-            unfinished: locked(&self.unfinished).len() as u64,
+            unfinished: self.unfinished.lock().len() as u64,
             unrouted: &[],
         }
     }

@@ -1,10 +1,9 @@
 //! Keeps a flood of dead letters from flooding the log, as when a bad deploy meets a backlog.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::relay::support::locked;
 
 /// This many dead letters of each topic are warnings in each `PERIOD`.
 const WARNINGS: u64 = 100;
@@ -18,7 +17,7 @@ impl DeadLetterLog {
     /// Counts a dead letter, and returns whether to log it as a warning.
     pub(in crate::relay) fn warns(&self, topic: &'static str) -> bool {
         self.end_periods();
-        let mut topics = locked(&self.0);
+        let mut topics = self.0.lock();
         let (_, count) = topics.entry(topic).or_insert((Instant::now(), 0));
         *count += 1;
         *count <= WARNINGS
@@ -34,7 +33,9 @@ impl DeadLetterLog {
     }
 
     fn end(&self, is_over: impl Fn(Instant) -> bool) {
-        let ended: Vec<_> = locked(&self.0)
+        let ended: Vec<_> = self
+            .0
+            .lock()
             .extract_if(.., |_, (began, _)| is_over(*began))
             .collect();
         for (topic, (_, count)) in ended {

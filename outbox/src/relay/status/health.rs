@@ -4,11 +4,13 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::SystemTime,
 };
+
+use parking_lot::Mutex;
 
 use super::{dead_letter_log::DeadLetterLog, failing::FailingState};
 use crate::{meter, store::Unavailable};
@@ -289,8 +291,8 @@ impl HealthState {
         Running(Arc::clone(self))
     }
 
-    fn troubles(&self) -> std::sync::MutexGuard<'_, BTreeMap<Operation, Degradation>> {
-        self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
+    fn troubles(&self) -> parking_lot::MutexGuard<'_, BTreeMap<Operation, Degradation>> {
+        self.troubles.lock()
     }
 }
 

@@ -1,9 +1,8 @@
 //! The state of each source, for health checks and metrics.
 
-use std::{
-    fmt,
-    sync::{Mutex, PoisonError},
-};
+use std::fmt;
+
+use parking_lot::Mutex;
 
 use crate::{meter, store::Backlog};
 
@@ -106,14 +105,11 @@ impl Shared {
     }
 
     pub(in crate::relay) fn get(&self) -> SourceStatus {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 
     fn update(&self, change: impl FnOnce(&mut SourceStatus)) {
-        let mut status = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut status = self.0.lock();
         change(&mut status);
         // Also without a change, because a relay that this one has replaced may have set the same gauges since.
         let states = SourceState::ALL.map(|state| (state.name(), state == status.state));

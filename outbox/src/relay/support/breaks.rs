@@ -8,20 +8,21 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Poll, Waker},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use slab::Slab;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
 
-use super::{locked, spawn_boxed};
+use super::spawn_boxed;
 
 /// A poll of this length counts as blocking.
 const BLOCKING: Duration = Duration::from_millis(1);
@@ -71,7 +72,7 @@ impl Breaks {
     pub(crate) fn expect(&self, late_at: Instant) -> Expected<'_> {
         Expected {
             breaks: self,
-            key: locked(&self.state).late_at.insert(late_at),
+            key: self.state.lock().late_at.insert(late_at),
         }
     }
 
@@ -82,7 +83,7 @@ impl Breaks {
     ) -> impl Future<Output = F::Output> {
         poll_fn(move |context| {
             if self.is_on.load(Ordering::Relaxed) {
-                let mut state = locked(&self.state);
+                let mut state = self.state.lock();
                 if self.is_on.load(Ordering::Relaxed) {
                     state.waiting.push(context.waker().clone());
                     return Poll::Pending;
@@ -99,7 +100,7 @@ impl Breaks {
     }
 
     fn blocked_for(self: &Arc<Self>, took: Duration) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         if !state.is_late() {
             state.blocked = Duration::ZERO;
             return;
@@ -122,7 +123,7 @@ impl State {
 
 impl Drop for Expected<'_> {
     fn drop(&mut self) {
-        let mut state = locked(&self.breaks.state);
+        let mut state = self.breaks.state.lock();
         state.late_at.remove(self.key);
         if self.breaks.is_on.load(Ordering::Relaxed) {
             self.breaks.has_returned.notify_one();
@@ -137,7 +138,7 @@ impl Break {
     /// The length is limited, because a statement can be waiting for the transaction of a handler.
     async fn take(self, longest: Duration) {
         let returned = async {
-            while locked(&self.0.state).is_late() {
+            while self.0.state.lock().is_late() {
                 self.0.has_returned.notified().await;
             }
         };
@@ -147,7 +148,7 @@ impl Break {
 
 impl Drop for Break {
     fn drop(&mut self) {
-        let mut state = locked(&self.0.state);
+        let mut state = self.0.state.lock();
         self.0.is_on.store(false, Ordering::Relaxed);
         state.blocked = Duration::ZERO;
         let waiting = std::mem::take(&mut state.waiting);

@@ -1,10 +1,8 @@
 //! Rate limiter for log messages: a fault that hits every row must not fill the log.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// At most `LINES` lines of one kind are logged in each period of `WHILE`.
@@ -19,7 +17,7 @@ impl LogLimiter {
     /// Whether to log one more line. Logs once that further lines are suppressed.
     pub(in crate::relay) fn allow(&self, kind: &'static str) -> bool {
         let said = {
-            let mut spoken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut spoken = self.0.lock();
             let now = Instant::now();
             let (since, said) = spoken.get_or_insert((now, 0));
             if now.duration_since(*since) >= WHILE {

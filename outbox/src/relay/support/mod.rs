@@ -5,17 +5,9 @@ pub(super) mod breaks;
 pub(super) mod error_text;
 pub(super) mod log_limit;
 
-use std::{
-    panic::AssertUnwindSafe,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::panic::AssertUnwindSafe;
 
 use tokio::task::{JoinError, JoinHandle};
-
-/// No code panics while holding one of these locks.
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Drops a value from user code. A panic in its `Drop` must not lose the outcome of the delivery.
 pub(crate) fn dropped<T>(value: T) {

@@ -11,7 +11,6 @@ use crate::relay::{
     connection::{Connection, with_session},
     setup::Setup,
     state::wake::{Reasons, Wake},
-    support::locked,
 };
 
 /// The watch rests once the relay has found only the messages of its own process for this long.
@@ -91,6 +90,6 @@ impl<'r> Watch<'r> {
 
     fn is_resting(&self) -> bool {
         let awaited = self.wake.awaited.as_ref();
-        awaited.is_some_and(|awaited| locked(awaited).surprised_at.elapsed() >= QUIET)
+        awaited.is_some_and(|awaited| awaited.lock().surprised_at.elapsed() >= QUIET)
     }
 }

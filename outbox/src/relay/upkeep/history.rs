@@ -17,7 +17,6 @@ use crate::{
     relay::{
         connection::{Connection, with_session},
         state::context::RunContext,
-        support::locked,
     },
     store::{
         DbTime,
@@ -64,7 +63,7 @@ impl History {
         }
         // A relay that is stopping has no time for a task in the background.
         let is_last = run.stop.is_cancelled();
-        let history = std::sync::Mutex::new(self);
+        let history = parking_lot::Mutex::new(self);
         // One operation, so that lease renewals on this connection wait for one timeout at most.
         with_session!(connection, "recording the traffic", |session| async {
             let (minute, is_first) = match known {
@@ -72,7 +71,7 @@ impl History {
                 None => {
                     let (now, is_first) = session.open_minute().await?;
                     let minute = minute_of(now);
-                    let mut history = locked(&history);
+                    let mut history = history.lock();
                     history.minute =
                         Some((minute, Instant::now() + minute.plus(MINUTE).since(now)));
                     if is_first && !is_last {

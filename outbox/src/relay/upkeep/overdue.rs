@@ -1,6 +1,6 @@
 //! Warns about rows that are past the relay's retention, and that no relay purges because none serves their queue.
 
-use std::{collections::BTreeSet, sync::PoisonError, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
@@ -53,10 +53,7 @@ pub(super) async fn warn_if_due(
 
 fn is_due(setup: &Setup, interval: Duration) -> bool {
     let now = Instant::now();
-    let mut next = setup
-        .next_overdue_check
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut next = setup.next_overdue_check.lock();
     let is_due = *next.get_or_insert(now + interval * PURGES_BEFORE) <= now;
     if is_due {
         *next = Some(now + REMINDER);

@@ -12,7 +12,6 @@ use crate::{
         scheduler::step_back::Reason,
         state::{context::RunContext, peers::Peers, wake::Wake},
         status::health::Operation,
-        support::locked,
     },
     store::{Participation, RouteReport},
 };
@@ -66,7 +65,9 @@ impl Reviewer<'_> {
     async fn exchange(&mut self, connection: &mut Connection) -> Result<(), Error> {
         let peers = self.peers;
         let is_listening = peers.is_listening.load(Relaxed);
-        let parts: Vec<_> = locked(&peers.reported)
+        let parts: Vec<_> = peers
+            .reported
+            .lock()
             .iter()
             .map(|report| report.part)
             .collect();
@@ -76,7 +77,7 @@ impl Reviewer<'_> {
         } else if peers
             .workloads
             .iter()
-            .any(|it| locked(&it.step_back).watches_peers(Instant::now()))
+            .any(|it| it.step_back.lock().watches_peers(Instant::now()))
         {
             REVIEW_INTERVAL
         } else if is_listening && !self.run.setup.routes.is_empty() {
@@ -97,7 +98,7 @@ impl Reviewer<'_> {
     fn review(&mut self) {
         for (workload, was_away) in self.peers.workloads.iter().zip(&mut self.away) {
             let (reason, is_away) = {
-                let mut step_back = locked(&workload.step_back);
+                let mut step_back = workload.step_back.lock();
                 let now = Instant::now();
                 step_back.update(now);
                 (step_back.reason(now), step_back.is_away(now))
@@ -118,7 +119,7 @@ impl Reviewer<'_> {
                 self.wake.asked();
             }
         }
-        let reported = locked(&self.peers.reported).clone();
+        let reported = self.peers.reported.lock().clone();
         let essence = |it: RouteReport| (it.part, it.failing);
         let current = self
             .run

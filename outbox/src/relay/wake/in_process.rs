@@ -1,7 +1,6 @@
 //! Wakes the relay after a publish in its own process, on databases without LISTEN/NOTIFY.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::{
     sync::broadcast::{Receiver, error::RecvError},
     time::{Instant, sleep_until},
@@ -16,7 +15,6 @@ use crate::{
             peers::Peers,
             wake::{Wake, awaited::Awaited},
         },
-        support::locked,
     },
     store::Written,
 };
@@ -42,17 +40,17 @@ async fn poll_after_publishes(
     mut published: Receiver<Written>,
 ) {
     loop {
-        let next = locked(awaited).next_poll();
+        let next = awaited.lock().next_poll();
         tokio::select! {
             biased;
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                let poll = locked(awaited).poll(Instant::now());
+                let poll = awaited.lock().poll(Instant::now());
                 poll.into_iter().for_each(|poll| audience.poll(poll));
             }
             written = published.recv() => match written {
                 Ok(written) if !audience.may_read(written.announcement) => {}
-                Ok(written) => locked(awaited).add(written, Instant::now()),
-                Err(RecvError::Lagged(_)) => locked(awaited).add(Written::default(), Instant::now()),
+                Ok(written) => awaited.lock().add(written, Instant::now()),
+                Err(RecvError::Lagged(_)) => awaited.lock().add(Written::default(), Instant::now()),
                 Err(RecvError::Closed) => return,
             },
         }

@@ -228,9 +228,10 @@ impl WakeCounter {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use async_trait::async_trait;
+    use parking_lot::Mutex;
     use tokio::time::{sleep, timeout};
 
     use super::*;
@@ -259,10 +260,7 @@ mod tests {
     #[async_trait]
     impl NotifyGate for Recording {
         async fn enable(&mut self) -> Result<bool, Error> {
-            self.enabled
-                .lock()
-                .expect("not poisoned")
-                .push(Instant::now());
+            self.enabled.lock().push(Instant::now());
             self.is_enabled.notify_one();
             Ok(true)
         }
@@ -340,7 +338,7 @@ mod tests {
             error = run(&gate, MINUTE, MINUTE, &|| (), &received) => panic!("{error}"),
             done = timeout(MINUTE, publishers) => done.expect("notifications are turned on again"),
         }
-        let enabled = gate.enabled.lock().expect("not poisoned");
+        let enabled = gate.enabled.lock();
         let cooldowns = enabled
             .windows(2)
             .map(|at| (at[1] - at[0] - ANSWER).as_millis());

@@ -9,14 +9,10 @@ mod notify;
 mod session;
 mod table;
 
-use std::{
-    borrow::Cow,
-    io,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{borrow::Cow, io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use sqlx::error::{DatabaseError, ErrorKind};
 use tokio::{
     sync::broadcast,
@@ -62,7 +58,7 @@ impl MemoryStore {
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
-        let mut table = self.table.lock().expect("not poisoned");
+        let mut table = self.table.lock();
         table.now = self.clock.1.plus(self.clock.0.elapsed());
         table.process = self.process;
         table

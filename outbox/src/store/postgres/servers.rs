@@ -1,12 +1,9 @@
 //! Finds the primary among the servers in a URL. If there is only one server, it is used without a check.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use parking_lot::{Mutex, MutexGuard};
 use sqlx::{
     Connection as _, Row as _, Transaction,
     postgres::{PgConnectOptions, PgPoolOptions},
@@ -241,7 +238,7 @@ impl Servers {
 
     /// No code panics while holding this lock.
     fn primary(&self) -> MutexGuard<'_, Option<Primary>> {
-        self.primary.lock().unwrap_or_else(PoisonError::into_inner)
+        self.primary.lock()
     }
 }
 

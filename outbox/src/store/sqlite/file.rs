@@ -4,9 +4,10 @@ use std::{
     env,
     fs::{self, File},
     path::{Path, PathBuf},
-    sync::{Mutex, Once, PoisonError},
+    sync::Once,
 };
 
+use parking_lot::Mutex;
 use sqlx::{Executor as _, Row as _, SqliteConnection, sqlite::SqliteConnectOptions};
 
 use super::super::ServerId;
@@ -92,7 +93,7 @@ struct Opened {
 impl LastOpened {
     /// Fails if the file has been replaced, and its log has not.
     pub(super) fn check(&self) -> Result<(), Error> {
-        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.0.lock() {
             Some(Opened {
                 path, file, log, ..
             }) if identity(path) != *file && identity(&log_of(path)) == *log => {
@@ -117,7 +118,7 @@ impl LastOpened {
         let _ = connection.execute("PRAGMA schema_version").await;
         let log = log_of(path);
         let open_log = File::open(&log).ok().filter(|_| cfg!(unix));
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = open_log.map(|open_log| Opened {
+        *self.0.lock() = open_log.map(|open_log| Opened {
             path: path.to_owned(),
             file,
             log: identity(&log),
@@ -138,7 +139,7 @@ pub(super) async fn warn_about_journal(connection: &mut SqliteConnection, path: 
     static WARNED_OF_VERSION: Once = Once::new();
     static CHECKED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
     {
-        let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checked = CHECKED.lock();
         if checked.iter().any(|known| known == path) {
             return;
         }

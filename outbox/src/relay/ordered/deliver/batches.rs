@@ -1,17 +1,15 @@
 //! Batches the messages of an ordered topic across keys. Each key has at most one message in a call, which preserves its order.
 
-use std::{
-    mem,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{mem, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::OrderedDeliveries;
 use crate::{
     relay::{
         deliver::{call, leased::Leased, rows::Joining},
-        support::{locked, spawn_tracked},
+        support::spawn_tracked,
     },
     router::Callee,
     store::Verdict,
@@ -23,7 +21,7 @@ pub(crate) struct Gathered(Mutex<Vec<Joining>>);
 
 impl Gathered {
     fn all(&self) -> MutexGuard<'_, Vec<Joining>> {
-        locked(&self.0)
+        self.0.lock()
     }
 }
 

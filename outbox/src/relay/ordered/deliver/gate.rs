@@ -11,12 +11,13 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
@@ -34,7 +35,6 @@ use crate::{
         setup::subscribed::GROUP_LIST_AGE,
         state::{context::RunContext, places::Places},
         status::health::Operation,
-        support::locked,
     },
     row::{lane::LaneKey, route::Queue},
     store::{DbTime, Earlier, Position, Verdict},
@@ -127,7 +127,7 @@ impl Gate {
     /// Waits until the other topics of the group have no earlier message of this key, or until waiting is not worth it.
     async fn ask(&self, topic: usize, key: String, position: Position, until: DbTime) -> Answer {
         let (answer, answered) = oneshot::channel();
-        locked(&self.asked).push(Question {
+        self.asked.lock().push(Question {
             topic,
             key,
             position,
@@ -151,7 +151,8 @@ impl Gate {
     /// Whether the earliest waiting message needs one from this lane, which may then exceed the budget in bytes. One lane is enough for
     /// progress, and keeps the excess at one message for each topic.
     pub(in crate::relay::ordered) fn awaits(&self, topic: &str, lane: usize) -> bool {
-        locked(&self.awaited)
+        self.awaited
+            .lock()
             .as_ref()
             .is_some_and(|awaited| (&*awaited.0, awaited.1) == (topic, lane))
     }
@@ -259,7 +260,7 @@ impl Checker<'_> {
             }
             // The keys of one claim arrive in quick succession.
             tokio::task::yield_now().await;
-            open.append(&mut locked(&gate.asked));
+            open.append(&mut gate.asked.lock());
             open.retain(|question| !question.answer.is_closed());
             let now = Instant::now();
             let mut due: Vec<_> = open
@@ -276,7 +277,7 @@ impl Checker<'_> {
                 open.extend(self.check(topic, of_topic).await);
             }
             let earliest = open.iter().min_by_key(|question| question.position);
-            *locked(&gate.awaited) = earliest
+            *gate.awaited.lock() = earliest
                 .and_then(|it| Some((it.stalled_on.clone()?, LaneKey::of(Some(&it.key)).lane())));
             let is_stalled = open.iter().any(|question| question.stalled_on.is_some());
             gate.is_stalled.store(is_stalled, Ordering::Relaxed);

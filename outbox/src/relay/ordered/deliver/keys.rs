@@ -2,10 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
 use foldhash::fast::RandomState;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -14,7 +15,6 @@ use crate::{
     relay::{
         deliver::leased::Leased,
         state::{in_flight::InFlight, lanes::LaneStates},
-        support::locked,
     },
     row::lane::{LANES, LaneKey},
     store::{self, Claimed, DbTime, Scan, Verdict},
@@ -118,7 +118,7 @@ impl TopicState {
     }
 
     fn keys(&self) -> MutexGuard<'_, Keys> {
-        locked(&self.keys)
+        self.keys.lock()
     }
 
     /// The keys with rows in flight.

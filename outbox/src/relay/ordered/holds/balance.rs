@@ -12,8 +12,9 @@
 //!
 //! The topics of an order group follow the choices of its first one, the *leader*, so that one relay holds a lane in all of them.
 
-use std::{collections::HashMap, sync::MutexGuard, time::Duration};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
 use super::{

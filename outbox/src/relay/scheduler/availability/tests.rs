@@ -8,7 +8,7 @@ fn admitted(availability: &Arc<Availability>) -> Admitted {
 
 /// Ends the current wait.
 fn waited(availability: &Availability) {
-    let mut outage = availability.locked();
+    let mut outage = availability.state.lock();
     let wait = outage.wait.as_mut().expect("a wait");
     wait.began -= wait.length;
 }
@@ -88,7 +88,7 @@ fn attempts_that_began_before_the_wait_do_not_change_it() {
     availability.missing(&first, Uuid::new_v4(), Duration::ZERO);
     availability.missing(&second, Uuid::new_v4(), Duration::ZERO);
     assert!(!availability.answered(&third, Uuid::nil(), true));
-    let wait = availability.locked().wait.expect("a wait");
+    let wait = availability.state.lock().wait.expect("a wait");
     assert_eq!(wait.length, FIRST_WAIT, "the wait is not doubled");
 }
 
@@ -103,7 +103,7 @@ fn rounds_of_trials_grow_while_the_answers_are_ambiguous() {
             assert!(delay.is_some(), "no message is blamed");
             tried += 1;
             // The wait must not end by itself on a slow machine.
-            if let Some(wait) = &mut availability.locked().wait {
+            if let Some(wait) = &mut availability.state.lock().wait {
                 wait.length = LONGEST_WAIT;
             }
         }

@@ -15,7 +15,7 @@ use super::{
     service::{BULK, DOOR, FORWARDED, NARROW, ORDERED, PLAIN, Topic},
 };
 use crate::{
-    relay::{Health, support::locked},
+    relay::Health,
     store::{DbTime, FailureText},
 };
 
@@ -36,7 +36,7 @@ fn fleet(topics: &[Topic], change: impl FnOnce(&mut Settings)) -> Fleet {
     let mut fleet = Fleet::new(settings, 0);
     fleet.now = DbTime::default().plus(DAY);
     fleet.step();
-    locked(&fleet.checker).is_hanging = true;
+    fleet.checker.lock().is_hanging = true;
     fleet
 }
 
@@ -60,7 +60,7 @@ const HUNG: Retried = Retried {
 impl Fleet {
     /// Publishes a message with a key of its own.
     fn send(&self, topic: Topic, kind: Kind, duration: Duration) -> usize {
-        let key = locked(&self.checker).messages.len().to_string();
+        let key = self.checker.lock().messages.len().to_string();
         self.publish(topic, &key, kind, duration)
     }
 
@@ -73,7 +73,7 @@ impl Fleet {
     /// Makes the newest rows look as if they had been retried for hours.
     fn backdate(&self, rows: usize, past: Retried) {
         let text = FailureText::from(past.error.to_owned()).hung(past.has_hung);
-        for row in locked(&self.table).rows.values_mut().rev().take(rows) {
+        for row in self.table.lock().rows.values_mut().rev().take(rows) {
             let due_in = past.due_within * below(1_000) as u32 / 1_000;
             let times = [self.now.minus(DAY / 2), self.now.plus(due_in)];
             row.backdate(past.attempts, &text, times);
@@ -93,7 +93,7 @@ impl Fleet {
             good.push((self.send(topic, Kind::Healthy, millis(20)), self.now));
             self.wait(secs(1));
         }
-        let checker = locked(&self.checker);
+        let checker = self.checker.lock();
         let waits = good
             .into_iter()
             .map(|(number, sent_at)| wait_of(&checker, number).unwrap_or(self.now.since(sent_at)));
@@ -145,7 +145,7 @@ fn timeouts_of_a_sink_leave_room_for_rare_good_messages() {
         }
         let good = fleet.send(FORWARDED, Kind::Healthy, millis(20));
         fleet.within(secs(5), |fleet| {
-            wait_of(&locked(&fleet.checker), good).is_some()
+            wait_of(&fleet.checker.lock(), good).is_some()
         });
     }
 }
@@ -184,7 +184,7 @@ fn a_message_that_has_hung_once_does_not_wait_behind_those_that_always_hang() {
     fleet.wait(secs(100));
     let unlucky = fleet.send(NARROW, Kind::FailsOnce, secs(2));
     fleet.within(secs(6), |fleet| {
-        locked(&fleet.checker).callers(unlucky).len() == 2
+        fleet.checker.lock().callers(unlucky).len() == 2
     });
 }
 
@@ -273,8 +273,8 @@ fn a_slow_handler_loses_a_tenth_of_the_slots_only_if_there_are_others() {
         fleet.send_many(200, PLAIN, Kind::Healthy, secs(20));
         fleet.start();
         fleet.wait(secs(10));
-        assert_eq!(locked(&fleet.checker).calls.len(), calls);
-        assert_eq!(locked(&fleet.table).claimed_rows().count(), calls);
+        assert_eq!(fleet.checker.lock().calls.len(), calls);
+        assert_eq!(fleet.table.lock().claimed_rows().count(), calls);
     }
 }
 
@@ -287,13 +287,13 @@ fn a_good_message_gets_one_of_the_next_two_trials() {
         }
         fleet.send_many(100, NARROW, Kind::Unavailable, millis(5));
         fleet.wait(secs(300));
-        let before = locked(&fleet.checker).calls.len();
+        let before = fleet.checker.lock().calls.len();
         assert!(before <= relays * (8 + 17), "{before} calls in the outage");
         let good = fleet.send(NARROW, Kind::Healthy, millis(5));
         fleet.within(secs(61), |fleet| {
-            wait_of(&locked(&fleet.checker), good).is_some()
+            wait_of(&fleet.checker.lock(), good).is_some()
         });
-        let trials = locked(&fleet.checker).calls.len() - before;
+        let trials = fleet.checker.lock().calls.len() - before;
         assert!(trials <= 2 * relays + 8, "{trials} calls");
     }
 }
@@ -334,7 +334,7 @@ fn a_blamed_message_is_called_once_for_each_attempt() {
     fleet.start();
     fleet.good_traffic(FORWARDED, 10, |_, _| {});
     let calls: usize = (0..100)
-        .map(|number| locked(&fleet.checker).callers(number).len())
+        .map(|number| fleet.checker.lock().callers(number).len())
         .sum();
     let counts = fleet.processes[0].run.context.counters.read();
     assert!(
@@ -351,7 +351,7 @@ fn deploys_that_kill_after_ten_seconds_make_no_dead_letter() {
         for deploy in 1..=14 {
             fleet.start();
             fleet.within(secs(120), |fleet| {
-                locked(&fleet.checker).callers(long).len() == deploy
+                fleet.checker.lock().callers(long).len() == deploy
             });
             fleet.processes[0].run.context.stop.cancel();
             fleet.wait(secs(10));
@@ -379,7 +379,7 @@ fn a_handler_whose_calls_all_hang_is_reported_until_one_ends() {
             fleet.troubles(),
             [format!("finishing calls of topic `{}`", topic.name)]
         );
-        locked(&fleet.checker).is_hanging = false;
+        fleet.checker.lock().is_hanging = false;
         fleet.within(secs(5), |fleet| fleet.troubles().is_empty());
     }
 }

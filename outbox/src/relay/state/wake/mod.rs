@@ -4,19 +4,17 @@ pub(crate) mod awaited;
 mod signal;
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::watch::Sender, time::Instant};
 
 pub(crate) use self::signal::Reasons;
 use self::{awaited::Awaited, signal::Signal};
 use crate::{
-    relay::{Mode, setup::Setup, support::locked},
+    relay::{Mode, setup::Setup},
     store::Claimed,
 };
 
@@ -56,13 +54,13 @@ impl Wake {
     /// Whether a task that was woken and has taken all due rows need not look again, because publishers in this process wake it.
     pub(crate) fn skips_second_probe(&self) -> bool {
         let awaited = self.awaited.as_ref().filter(|_| !self.is_one_of_many);
-        awaited.is_some_and(|awaited| !locked(awaited).may_have_delayed(Instant::now()))
+        awaited.is_some_and(|awaited| !awaited.lock().may_have_delayed(Instant::now()))
     }
 
     /// Ends the extra polls for these messages.
     pub(crate) fn claimed<'a>(&self, rows: impl IntoIterator<Item = &'a Claimed>) {
         if let Some(awaited) = &self.awaited {
-            let mut awaited = locked(awaited);
+            let mut awaited = awaited.lock();
             let now = Instant::now();
             for row in rows {
                 let waited = row.claimed_at.since(row.due_at);
@@ -73,7 +71,7 @@ impl Wake {
 
     pub(crate) fn fanned_out(&self) {
         if let Some(awaited) = &self.awaited {
-            locked(awaited).fanned_out(Instant::now());
+            awaited.lock().fanned_out(Instant::now());
         }
     }
 
@@ -89,7 +87,7 @@ impl Wake {
     }
 
     pub(crate) fn probed_for_fan_out(&self, has_work: bool) {
-        *locked(&self.fan_out_probed_at) = Some(Instant::now());
+        *self.fan_out_probed_at.lock() = Some(Instant::now());
         if has_work {
             self.fan_out.look();
         }
@@ -100,7 +98,10 @@ impl Wake {
         let mut due_at = probed_at + interval;
         loop {
             tokio::time::sleep_until(due_at).await;
-            due_at = locked(&self.fan_out_probed_at).map_or(due_at, |at| at + interval * 3 / 2);
+            due_at = self
+                .fan_out_probed_at
+                .lock()
+                .map_or(due_at, |at| at + interval * 3 / 2);
             if due_at <= Instant::now() {
                 return;
             }

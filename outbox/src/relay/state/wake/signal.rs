@@ -1,10 +1,9 @@
 //! The signal that wakes one task, and the reasons that have accumulated for it.
 
-use std::{collections::BTreeSet, mem, sync::Mutex};
+use std::{collections::BTreeSet, mem};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::relay::support::locked;
 
 /// Wakes a task. `T` identifies a place for which rows can be announced.
 #[derive(Debug, Default)]
@@ -48,7 +47,7 @@ impl<T: Ord + Default> Signal<T> {
     }
 
     fn add(&self, reason: impl FnOnce(&mut Reasons<T>)) {
-        reason(&mut locked(&self.reasons));
+        reason(&mut self.reasons.lock());
         self.notify.notify_one();
     }
 
@@ -56,7 +55,7 @@ impl<T: Ord + Default> Signal<T> {
     pub(crate) async fn next(&self) -> Reasons<T> {
         loop {
             self.notify.notified().await;
-            let reasons = mem::take(&mut *locked(&self.reasons));
+            let reasons = mem::take(&mut *self.reasons.lock());
             if reasons.look || reasons.is_notified {
                 return reasons;
             }
@@ -68,12 +67,12 @@ impl<T: Ord + Default> Signal<T> {
     /// The task has probably claimed the announced rows already. It still probes when it next becomes idle, because they may have been
     /// behind its watermarks.
     pub(crate) fn take_notified(&self) -> bool {
-        let mut reasons = locked(&self.reasons);
+        let mut reasons = self.reasons.lock();
         reasons.look |= !mem::take(&mut reasons.announced).is_empty();
         mem::take(&mut reasons.is_notified)
     }
 
     pub(crate) fn is_notified(&self) -> bool {
-        locked(&self.reasons).is_notified
+        self.reasons.lock().is_notified
     }
 }
