@@ -92,7 +92,7 @@
 //! * [`deliver`] runs the claimed rows of each key in order.
 //! * [`holds`] acquires, renews, restores and releases lanes. [`readers`] knows whether a topic is handled or fanned out.
 //!   [`blocked`] knows which keys wait behind a failed message. [`held_lanes`] bundles these three with the task's connection.
-//! * [`claim`] claims from the lanes and the blocked keys of one topic.
+//! * [`sizes`] decides how many rows a claim takes, and [`claim`] claims from the lanes and the blocked keys of one topic.
 //! * [`group`] claims for several topics at once, and from announced lanes.
 //! * [`holder`] is the task. It decides what happens in each round.
 
@@ -104,3 +104,4 @@ mod held_lanes;
 pub(super) mod holder;
 mod holds;
 mod readers;
+mod sizes;

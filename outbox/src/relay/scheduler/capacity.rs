@@ -46,7 +46,7 @@ impl Capacity {
 
     /// A topic with few rows in flight may exceed the capacity by a quarter.
     /// Otherwise the rows behind one hanging call, or one slow backlog, could keep everything else from being claimed.
-    pub(super) fn reserve(self, prefetch: usize, in_flight: usize) -> usize {
+    pub(crate) fn reserve(self, prefetch: usize, in_flight: usize) -> usize {
         if in_flight > self.quarter() / 2 {
             return 0;
         }

@@ -8,7 +8,7 @@
 //! 4. the rows that fit one statement, and the budget in bytes.
 //!
 //! [`claim_size`] decides for a topic without an order, and the test below it has examples. A claim from lanes has its own form of
-//! the first rule ([`SlotRule::Ordered`]), shares the second, and has the rest in [`lane_claim_size`](super::lane_claim_size).
+//! the first rule ([`SlotRule::Ordered`]), shares the second, and has the rest in `ordered/sizes/claim_size.rs`.
 
 use super::{capacity::Capacity, speed::Speed};
 use crate::row::lane::LANES;

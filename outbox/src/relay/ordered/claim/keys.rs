@@ -10,8 +10,7 @@ use super::{ClaimKind, LaneClaims, number_of};
 use crate::{
     Error,
     relay::{
-        ordered::{held_lanes::HeldLanes, readers::Readers},
-        scheduler::lane_claim_size::LaneLimits,
+        ordered::{held_lanes::HeldLanes, readers::Readers, sizes::claim_size::LaneLimits},
         task::polling::Step,
     },
     row::lane::{LANES, LaneKey},

@@ -4,11 +4,16 @@ use tokio::time::Instant;
 
 use super::{ClaimKind, LaneClaims};
 use crate::relay::{
-    ordered::{held_lanes::HeldLanes, readers::Readers},
+    ordered::{
+        held_lanes::HeldLanes,
+        readers::Readers,
+        sizes::{
+            claim_size::{LaneClaim, LaneLimits, LaneLoad, lane_claim_size},
+            prefetch::LanePrefetch,
+        },
+    },
     scheduler::{
         isolation::{Claimant, Request},
-        lane_claim_size::{LaneClaim, LaneLimits, LaneLoad, lane_claim_size},
-        lane_prefetch::LanePrefetch,
         memory::{QueueBudget, Reservation},
     },
     state::{admission::Admission, lanes::LaneStates, permits::Permit},

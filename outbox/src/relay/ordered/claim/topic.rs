@@ -7,11 +7,8 @@ use tokio::time::Instant;
 use super::{rows::MOST_FANNED_OUT, stalls::Stalls, watermark::LaneWatermark};
 use crate::{
     relay::{
-        scheduler::{
-            backoff::{Backoffs, random},
-            lane_prefetch::LanePrefetch,
-            merge_depth::MergeDepth,
-        },
+        ordered::sizes::{merge_depth::MergeDepth, prefetch::LanePrefetch},
+        scheduler::backoff::{Backoffs, random},
         setup::Setup,
     },
     row::lane::{LANES, LaneKey},

@@ -16,12 +16,9 @@ use crate::relay::{
         held_lanes::HeldLanes,
         holds::topic::Lane,
         readers::Readers,
+        sizes::claim_size::{LaneClaim, LaneLimits, lane_claim_size},
     },
-    scheduler::{
-        claim_size::SMALLEST_PART,
-        lane_claim_size::{LaneClaim, LaneLimits, lane_claim_size},
-        memory::Reservation,
-    },
+    scheduler::{claim_size::SMALLEST_PART, memory::Reservation},
     state::lanes::GroupLoad,
 };
 

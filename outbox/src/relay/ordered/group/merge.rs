@@ -17,10 +17,10 @@ use crate::{
             },
             deliver::start::Leasing,
             held_lanes::HeldLanes,
+            sizes::claim_size::LaneLimits,
         },
         scheduler::{
             isolation::{Claimant, Request},
-            lane_claim_size::LaneLimits,
             memory::Reservation,
         },
         state::{lanes::Stop, places::Proof},

@@ -14,10 +14,12 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::claim::LaneClaims;
+use super::{
+    claim::LaneClaims,
+    sizes::{backlogs::LaneBacklogs, prefetch::LanePrefetch},
+};
 use crate::{
     relay::{
-        scheduler::{lane_backlogs::LaneBacklogs, lane_prefetch::LanePrefetch},
         setup::Setup,
         state::lanes::{GroupLoad, LaneStates},
         support::log_limit::LogLimiter,

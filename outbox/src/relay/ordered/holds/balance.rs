@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::{
     Holds, TopicLane,
+    quota::LaneQuota,
     topic::{Lane, Vacancy},
 };
 use crate::{
@@ -26,10 +27,7 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        scheduler::{
-            lane_quota::LaneQuota,
-            step_back::{LaneStance, StepBack},
-        },
+        scheduler::step_back::{LaneStance, StepBack},
     },
     row::{fnv::hash_32, lane::LANES},
     store::{LaneOverview, Participation, Release},

@@ -10,6 +10,7 @@
 //! follows only a fault, such as a crash, a pause or a lost connection.
 
 pub(super) mod balance;
+mod quota;
 mod renew;
 mod restore;
 pub(super) mod topic;

@@ -5,8 +5,9 @@ use std::{cmp::Reverse, time::Duration};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::quota::LaneQuota;
 use crate::{
-    relay::scheduler::{lane_quota::LaneQuota, step_back::LaneStance},
+    relay::scheduler::step_back::LaneStance,
     row::lane::LANES,
     store::{LaneOverview, Restored},
 };

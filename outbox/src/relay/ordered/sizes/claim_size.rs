@@ -1,6 +1,6 @@
-//! Decides how many rows a claim from lanes asks for, in all and from each lane. See also [`claim_size`](super::claim_size).
+//! Decides how many rows a claim from lanes asks for, in all and from each lane. See also [`claim_size`](crate::relay::scheduler::claim_size).
 
-use super::{capacity::Capacity, claim_size::CLAIM_BATCH};
+use crate::relay::scheduler::{capacity::Capacity, claim_size::CLAIM_BATCH};
 
 /// Extra rows to read from each lane. Keys are hashed to lanes, so the oldest rows are spread about evenly across them. Reading more
 /// rows than needed costs time. A quarter more than the even split, plus this many rows, is enough for nearly every claim.
@@ -13,7 +13,7 @@ const MOST_ORDERED: usize = 4 * CLAIM_BATCH;
 #[derive(Debug)]
 pub(crate) struct LaneClaim {
     pub(crate) lanes: Vec<LaneLoad>,
-    /// See [`HandlerLoad::wanted`](super::claim_size::HandlerLoad::wanted).
+    /// See [`HandlerLoad::wanted`](crate::relay::scheduler::claim_size::HandlerLoad::wanted).
     pub(crate) wanted: usize,
     pub(crate) capacity: Capacity,
     /// The rows in flight in all lanes of the topic or group.

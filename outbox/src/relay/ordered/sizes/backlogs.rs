@@ -3,11 +3,8 @@
 //! A group's claim reads and updates each of its lanes once for every topic. Many rows from a few lanes therefore cost much less than a
 //! few rows from each.
 
-use super::{
-    claim_size::CLAIM_BATCH,
-    lane_claim_size::{LaneLimits, LaneLoad, SPARE},
-};
-use crate::row::lane::LANES;
+use super::claim_size::{LaneLimits, LaneLoad, SPARE};
+use crate::{relay::scheduler::claim_size::CLAIM_BATCH, row::lane::LANES};
 
 /// The most rows from one such lane. The relay's prefetch must cover several lanes, because each may have only one key.
 const MOST_PER_LANE: usize = CLAIM_BATCH / 2;

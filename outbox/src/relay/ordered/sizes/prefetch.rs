@@ -21,7 +21,7 @@ pub(crate) struct LanePrefetch {
 impl LanePrefetch {
     /// At this minimum, all lanes together use half of a relay's smallest automatic prefetch.
     const LEAST: usize = 8;
-    const MOST: usize = 2 * super::claim_size::CLAIM_BATCH;
+    const MOST: usize = 2 * crate::relay::scheduler::claim_size::CLAIM_BATCH;
     /// How long the prefetched rows should keep the lane busy. A claim has a fixed cost for each lane, so with a shorter time, claims
     /// from a backlog stay too small to outweigh it.
     const BUFFER: Duration = Duration::from_millis(200);
