@@ -35,7 +35,6 @@ pub use crate::{
     meter::{GAUGES, Gauge},
     operator::doctor::examine_setup,
     publish::{Publishing, publication::owned_publication, validator::from_validator},
-    router::check::pins::assert_sends,
     router::{
         Entry, Handle, Handler, Router,
         check::{
@@ -43,6 +42,7 @@ pub use crate::{
             assert_previous_version, assert_valid_topic, count,
             fields::{HasRules, assert_rules_run, refuse_if},
             flatten, limit,
+            pins::assert_sends,
             receptions::{Outbound, assert_not_forwarded_back},
             slots, unread,
             variants::{assert_not_a_message, assert_own_row, assert_own_topic},

@@ -118,7 +118,7 @@ fn delivered(insert: &str, dialect: Dialect) -> String {
     insert.replace("'pending', NULL", &format!("'delivered', {now}"))
 }
 
-/// Adds the notification of the library's `store/wake.rs`, whose channel and lock come from the FNV-1a hash of the table's name.
+/// Adds the notification of the library's `store/notify/wake.rs`, whose channel and lock come from the FNV-1a hash of the table's name.
 fn waking(insert: &str, table: &str) -> String {
     let hash = table.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)

@@ -1,6 +1,6 @@
 //! Finds a message's id, topic, key, version, headers and payload in a record.
 //!
-//! The id gets an `Identity`, which says what else a repeat must have in common with it. `store/admin/received_ids.rs` compares that with the
+//! The id gets an `Identity`, which says what else a repeat must have in common with it. `store/portable/received_ids.rs` compares that with the
 //! remembered rows.
 
 use std::{borrow::Cow, collections::BTreeMap};

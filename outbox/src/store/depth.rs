@@ -81,7 +81,7 @@ impl Database {
             Self::Mysql(ref server) => {
                 use crate::error::Context as _;
                 let lent = server
-                    .pooled(|pool| Box::pin(super::lent::Lent::of(pool)))
+                    .pooled(|pool| Box::pin(super::connecting::lent::Lent::of(pool)))
                     .await;
                 let mut lent = lent.context("connecting")?;
                 let limit = mysql(&mut *lent, depth).await?;

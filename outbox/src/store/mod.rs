@@ -1,16 +1,16 @@
 //! The boundary between the library and the databases. All SQL is in this folder.
 //!
-//! The operations on a message's hot path have a contract here, and an implementation of the same name in each database's folder:
+//! The operations on a message's hot path have a contract in [`interface`], and an implementation of the same name in each database's folder:
 //!
 //! | contract | caller | purpose |
 //! |---|---|---|
-//! | [`publish`], [`amend`] | publishers | write, cancel and reschedule messages in the caller's transaction |
-//! | [`claim`], [`listed`], [`settle`] | relays | lease rows, and record outcomes |
-//! | [`lanes`] | relays | the same for ordered topics |
-//! | [`subscribers`] | relays | fan-out |
-//! | [`migrate`] | all | create and upgrade the tables |
+//! | [`publish`](interface::publish), [`amend`](interface::amend) | publishers | write, cancel and reschedule messages in the caller's transaction |
+//! | [`claim`](interface::claim), [`listed`](interface::listed), [`settle`](interface::settle) | relays | lease rows, and record outcomes |
+//! | [`lanes`](interface::lanes) | relays | the same for ordered topics |
+//! | [`subscribers`](interface::subscribers) | relays | fan-out |
+//! | [`migrate`](interface::migrate) | all | create and upgrade the tables |
 //!
-//! All other operations are written once, in [`admin`]. In both cases, the statements are in each database's `sql/` folder.
+//! All other operations are written once, in [`portable`]. In both cases, the statements are in each database's `sql/` folder.
 //!
 //! [`Store`] is one outbox in one database, and [`Session`] is one connection that a relay owns. Neither assumes that the database has
 //! RETURNING or arrays, or that an operation is a single statement. An operation that needs several statements runs them in its own
@@ -19,77 +19,95 @@
 //! One rule applies throughout: a statement that changes a row repeats, in its outer WHERE, the state that it relies on, and the
 //! fencing token if there is one.
 
-mod admin;
-mod amend;
-mod announcement;
 mod by_text;
-mod catalog;
-mod claim;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-mod connector;
-mod credentials;
+mod connecting;
 mod depth;
 mod driver;
 mod fault;
-mod group_claim;
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
-mod group_merge;
-mod lanes;
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
-mod lent;
-mod listed;
-mod listener;
+mod interface;
 #[cfg(test)]
 pub(crate) mod memory;
-mod migrate;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod notify;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-mod plaintext;
 mod pool;
+mod portable;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod prepared;
 mod privileges;
-mod publish;
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-mod reclaim;
 mod retry;
 mod row;
 mod scripts;
-mod server;
-mod session;
-mod settle;
 mod sql;
 #[cfg(feature = "sqlite")]
 mod sqlite;
-mod subscribers;
 mod table;
 mod time;
-pub mod tls_options;
-mod wake;
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use tokio::sync::broadcast;
 
-#[cfg(all(feature = "schedule", feature = "testing"))]
-pub(crate) use self::admin::schedules::Progress;
-#[cfg(feature = "schedule")]
-pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
-#[cfg(feature = "testing")]
-pub(crate) use self::admin::testing;
-pub use self::admin::unrouted::Unrouted;
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::by_text::{end_request, roll_back_request, start_request};
 #[cfg(feature = "sqlx-0_8")]
 pub use self::driver::Sqlx08Connection;
+#[cfg(all(feature = "schedule", feature = "testing"))]
+pub(crate) use self::portable::schedules::Progress;
+#[cfg(feature = "schedule")]
+pub(crate) use self::portable::schedules::{LastTicks, NextTick, ScheduleId};
+#[cfg(feature = "testing")]
+pub(crate) use self::portable::testing;
+pub use self::portable::unrouted::Unrouted;
 #[cfg(feature = "sqlite")]
 pub use self::sqlite::with_temporary_storage;
 pub(crate) use self::{
-    admin::{
+    by_text::{
+        ASKING_THE_INBOX, Handled, Stage, VERSION_MARK, advance, cancel_copies, follow, handled,
+        is_free, keep_result, predecessor, receive, replace, settle, stored_spellings, supersede,
+        verify_on_sqlite,
+    },
+    connecting::{
+        credentials::Provider,
+        server::{ServerId, ServerStatus},
+    },
+    depth::{Depth, DepthLimit, exceeded as depth_exceeded},
+    driver::{Foreign, Open},
+    fault::{
+        Fault, Foreseen, fault, is_bad_value, is_connection, is_denied, is_down, is_forbidden,
+        is_missing_table, is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
+        is_unknown_savepoint, may_lack_temporary_folder, mixes_collations,
+    },
+    interface::{
+        amend::{Amended, Amendment, Target, amend},
+        catalog::{
+            AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction,
+            VacuumHolder,
+        },
+        claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
+        group_claim::{GroupClaim, GroupMember, GroupRows},
+        lanes::{
+            BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes,
+            OrderedClaim, OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
+        },
+        listed::{Awaited, ListedClaims, Listing},
+        migrate::{Version, check_format, check_history, check_stopped, compatible},
+        publish::{Due, Envelope, On, insert},
+        session::{Limits, Session},
+        settle::{
+            Address, AttemptEnd, AttemptFailure, CommitReport, FailureText, LeaseId, Renewed,
+            Settlement, Settles, Verdict,
+        },
+        subscribers::{FanOut, FansOut, OrderedFanOut, OwnSubscribers},
+    },
+    notify::{
+        Listener, ListenerFactory, Notification, NotifyGate, Pong,
+        announcement::{Announcement, Written},
+    },
+    pool::{Handle, connect_briefly},
+    portable::{
         Access, Admin, Executor,
         blocked::{FirstInQueue, KeyQueue},
         cancel::Cancelling,
@@ -121,50 +139,24 @@ pub(crate) use self::{
         traffic,
         waiting::{WaitingChange, WaitingPosition},
     },
-    amend::{Amended, Amendment, Target, amend},
-    announcement::{Announcement, Written},
-    by_text::{
-        ASKING_THE_INBOX, Handled, Stage, VERSION_MARK, advance, cancel_copies, follow, handled,
-        is_free, keep_result, predecessor, receive, replace, settle, stored_spellings, supersede,
-        verify_on_sqlite,
-    },
-    catalog::{
-        AlteredTable, Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction, VacuumHolder,
-    },
-    claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
-    credentials::Provider,
-    depth::{Depth, DepthLimit, exceeded as depth_exceeded},
-    driver::{Foreign, Open},
-    fault::is_forbidden,
-    fault::{
-        Fault, Foreseen, fault, is_bad_value, is_connection, is_denied, is_down, is_missing_table,
-        is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
-        is_unknown_savepoint, may_lack_temporary_folder, mixes_collations,
-    },
-    group_claim::{GroupClaim, GroupMember, GroupRows},
-    lanes::{
-        BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
-    },
-    listed::{Awaited, ListedClaims, Listing},
-    migrate::{Version, check_format, check_history, check_stopped, compatible},
-    notify::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
-    pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
     privileges::{Privilege, Purpose},
-    publish::{Due, Envelope, On, insert},
-    server::{ServerId, ServerStatus},
-    session::{Limits, Session},
-    settle::{
-        Address, AttemptEnd, AttemptFailure, CommitReport, FailureText, LeaseId, Renewed,
-        Settlement, Settles, Verdict,
-    },
-    subscribers::{FanOut, FansOut, OrderedFanOut, OwnSubscribers},
     table::Table,
     time::{DbTime, micros},
 };
 pub use self::{
-    admin::{
+    connecting::tls_options,
+    connecting::{
+        credentials::{Credentials, Login},
+        listener::ListenerAddress,
+    },
+    driver::{Answering, Dialect, Driver, DriverError},
+    interface::{
+        migrate::{Migrated, TABLE_FORMAT},
+        publish::{Fate, Published},
+    },
+    pool::{DatabasePool, DatabaseUrl, connect, with_credentials},
+    portable::{
         flow::{Endpoint, EndpointRole},
         journal::JournalEntry,
         letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
@@ -176,13 +168,7 @@ pub use self::{
         sources::SourceStats,
         story::Contents,
     },
-    credentials::{Credentials, Login},
-    driver::{Answering, Dialect, Driver, DriverError},
-    listener::ListenerAddress,
-    migrate::{Migrated, TABLE_FORMAT},
-    pool::{DatabasePool, DatabaseUrl, connect, with_credentials},
     privileges::Role,
-    publish::{Fate, Published},
     scripts::TableChange,
 };
 use crate::Error;
@@ -235,7 +221,9 @@ pub(crate) trait Store: Send + Sync {
     }
 
     /// Checks the indexes on which deduplication and claims depend.
-    async fn missing_indexes(&self) -> Result<Option<admin::installation::MissingIndexes>, Error> {
+    async fn missing_indexes(
+        &self,
+    ) -> Result<Option<portable::installation::MissingIndexes>, Error> {
         let missing = self.admin().missing_indexes().await;
         match crate::error::Context::context(missing, "checking the outbox's indexes") {
             // A deploy may check the tables on a replica, where the primary decides about the indexes anyway.

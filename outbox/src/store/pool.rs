@@ -5,12 +5,12 @@ use std::sync::Arc;
 use sqlx::pool::PoolOptions;
 
 #[cfg(any(feature = "mysql", feature = "postgres"))]
-use super::connector::Connector;
+use super::connecting::connector::Connector;
 #[cfg(feature = "postgres")]
 use super::postgres::Servers;
 use super::{
     Credentials, DepthLimit, Dialect, Login, Prepared, Store,
-    credentials::{BoxError, Provider},
+    connecting::credentials::{BoxError, Provider},
 };
 use crate::Error;
 
@@ -296,7 +296,7 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
              in the user name and password, percent-encode (%XX) every character that is not a letter or digit",
         )
     })?;
-    super::tls_options::check(url, "the database URL")?;
+    super::connecting::tls_options::check(url, "the database URL")?;
     Ok(database)
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Table,
-    migrate::{DECODE, LATEST, MigrationScript, SWITCH},
+    interface::migrate::{DECODE, LATEST, MigrationScript, SWITCH},
 };
 use crate::{Error, error::Kind};
 

@@ -45,7 +45,7 @@ macro_rules! block {
 pub(super) use block;
 
 /// A block of a file's text, looked up on first use. Searching the files in a constant expression would double the time that the
-/// crate takes to compile. A wrong name panics as soon as any test creates an outbox. The statements of `admin` are looked up
+/// crate takes to compile. A wrong name panics as soon as any test creates an outbox. The statements of `portable` are looked up
 /// only when they run, so their names are checked by `scripts/test --full`, which runs each operation on each database.
 macro_rules! block_of {
     ($text:expr, $name:ident) => {{

@@ -30,12 +30,12 @@ pub(super) struct Locked {
 }
 
 impl Locked {
-    /// Whether this is a published row that stays behind for its dedup key. See `admin/copy_keys.rs`.
+    /// Whether this is a published row that stays behind for its dedup key. See `portable/copy_keys.rs`.
     pub(super) fn is_stub(&self) -> bool {
         self.message_id.is_none() && self.copies.is_some()
     }
 
-    /// Whether the row waits for the call of the one that it has superseded. See `admin/followers.rs`.
+    /// Whether the row waits for the call of the one that it has superseded. See `portable/followers.rs`.
     pub(super) fn is_follower(&self) -> bool {
         self.attempts == 0 && self.unsettled > 0
     }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    super::{Envelope, On, Prepared, publish::Existing},
+    super::{Envelope, On, Prepared, interface::publish::Existing},
     publish::existing_of,
     read, transaction,
 };
@@ -57,7 +57,7 @@ pub(super) async fn seen(
     rows.iter().map(|row| read(row)).collect()
 }
 
-/// Implements [`Writer::taken_keys`](super::super::publish::Writer::taken_keys). Clears `has_to_verify` once it has checked the transaction.
+/// Implements [`Writer::taken_keys`](super::super::interface::publish::Writer::taken_keys). Clears `has_to_verify` once it has checked the transaction.
 pub(in crate::store) async fn taken_keys(
     outbox: &Prepared,
     on: &mut On<'_>,

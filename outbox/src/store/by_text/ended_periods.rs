@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    super::{Dialect, On, Prepared, publish::Existing},
+    super::{Dialect, On, Prepared, interface::publish::Existing},
     unreadable,
 };
 use crate::Error;

@@ -39,8 +39,8 @@ pub(crate) use self::{
 };
 use super::{
     Dialect, Due, Foreign, On, Prepared, Settings, Table,
+    notify::wake::Signals,
     sql::{block_of, expand, fill_state},
-    wake::Signals,
 };
 use crate::{
     Error,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Announcement, Dialect, Envelope, Foreign, On, Prepared, Published,
-        publish::{CHUNK_BYTES, Existing, Writer, write},
+        interface::publish::{CHUNK_BYTES, Existing, Writer, write},
     },
     dedup_keys, read, transaction, unreadable,
 };

@@ -3,7 +3,7 @@
 use super::{Locked, table::Table};
 use crate::{
     row::{lane::LANES, route::Queue},
-    store::{DbTime, GroupClaim, GroupRows, claim::BytesLeft},
+    store::{DbTime, GroupClaim, GroupRows, interface::claim::BytesLeft},
 };
 
 impl Table {

@@ -14,7 +14,7 @@ use crate::{
     store::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneOverview,
         LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Release, Restored, Restorer,
-        Snapshot, WatchedQueue, claim::BytesLeft,
+        Snapshot, WatchedQueue, interface::claim::BytesLeft,
     },
 };
 

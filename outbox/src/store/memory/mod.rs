@@ -22,7 +22,7 @@ use tokio::{
 pub(crate) use self::table::Table;
 use super::{
     Admin, DbTime, Limits, ListenerAddress, ListenerFactory, Migrated, MissingPrivileges, Session,
-    Store, Uses, Version, Written, migrate::LATEST,
+    Store, Uses, Version, Written, interface::migrate::LATEST,
 };
 use crate::Error;
 
@@ -120,7 +120,7 @@ impl Store for MemoryStore {
 
     async fn missing_indexes(
         &self,
-    ) -> Result<Option<super::admin::installation::MissingIndexes>, Error> {
+    ) -> Result<Option<super::portable::installation::MissingIndexes>, Error> {
         Ok(None)
     }
 

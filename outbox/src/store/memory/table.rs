@@ -19,8 +19,8 @@ use crate::{
     store::{
         Announcement, Claim, Claimed, DbTime, FailureText, LeaseId, LiveRelay, Notification,
         Position, Probe, Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark, Written,
-        claim::{BytesLeft, LastFailure},
-        reclaim::{self, Expired, ExpiredRows},
+        interface::claim::{BytesLeft, LastFailure},
+        portable::reclaim::{self, Expired, ExpiredRows},
     },
 };
 

@@ -11,9 +11,9 @@ use uuid::Uuid;
 use super::{
     super::{
         Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
-        claim::BytesLeft,
+        interface::claim::BytesLeft,
         micros,
-        reclaim::{Expired, ExpiredRows, Run, reclaim},
+        portable::reclaim::{Expired, ExpiredRows, Run, reclaim},
         retry::retry,
         row::{Columns as _, MAX_COUNT, routes_json, stored},
         sql::{fill, statements},

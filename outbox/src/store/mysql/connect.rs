@@ -6,7 +6,9 @@ use sqlx::{
     mysql::{MySqlConnectOptions, MySqlSslMode},
 };
 
-use crate::store::{Credentials, DbTime, Login, ServerStatus, connector::Networked, sql::block};
+use crate::store::{
+    Credentials, DbTime, Login, ServerStatus, connecting::connector::Networked, sql::block,
+};
 
 impl Networked for sqlx::MySql {
     const VERIFIED_TLS: &'static str = "ssl-mode=verify_identity";

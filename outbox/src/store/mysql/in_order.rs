@@ -21,8 +21,8 @@ use uuid::Uuid;
 use super::{
     super::{
         DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Position, Prepared,
-        claim::BytesLeft,
-        group_merge::{Head, MOST_UNMERGED, Reads},
+        interface::claim::BytesLeft,
+        portable::group_merge::{Head, MOST_UNMERGED, Reads},
         row::Columns as _,
         sql::fill,
     },

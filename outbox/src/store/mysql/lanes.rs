@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer, lanes::listed_lanes,
-        micros, retry::retry, row::Columns as _, sql::statements,
+        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer,
+        interface::lanes::listed_lanes, micros, retry::retry, row::Columns as _, sql::statements,
     },
     ended,
     in_order::{self, position},

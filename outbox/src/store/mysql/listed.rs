@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Awaited, Claim, DbTime, Executor, ListedClaims, Listing, On, Prepared, Reclaimed,
-        reclaim::reclaim, retry::retry, row::Columns as _, sql::statements,
+        portable::reclaim::reclaim, retry::retry, row::Columns as _, sql::statements,
     },
     claim::{Rows, claim_due},
     ended,

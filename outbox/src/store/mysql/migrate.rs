@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, Row a
 use super::{
     super::{
         Table,
-        migrate::{
+        interface::migrate::{
             Migrated, MigrationScript, Migrations, SWITCH, Version, complete_format,
             decoded_too_early, is_due,
         },

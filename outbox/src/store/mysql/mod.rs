@@ -12,7 +12,7 @@
 //! * `CONVERT(CONVERT(? USING utf8mb4) USING ascii)`: the topic column is ASCII, so a parameter must be converted before it is
 //!   compared. Non-ASCII characters become question marks. Without the inner CONVERT, MySQL rejects a parameter that contains them.
 //! * `(topic, subscriber, ..) = (?, ?, ..)` is only for a SELECT. MariaDB's UPDATE of one table uses no index for such a condition.
-//! * `?1`, `?2`: the statements that [`admin`](super::admin) runs number their parameters, and [`bind`] turns those into plain `?`.
+//! * `?1`, `?2`: the statements that [`portable`](super::portable) runs number their parameters, and [`bind`] turns those into plain `?`.
 //! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: MariaDB defaults to the database's character set, which may not support four-byte
 //!   characters.
 
@@ -52,8 +52,11 @@ pub(super) use self::testing::take_one;
 pub(super) use self::{publish::insert, values::bind};
 use super::{
     Access, Admin, Dialect, Limits, ListenerAddress, ListenerFactory, Migrated, MissingPrivileges,
-    Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection,
-    connector::Connector, lent::Lent, pool::Database, sql::expand,
+    Prepared, Session, Settings, Store, Table, Uses, Version,
+    connecting::{connector::Connector, lent::Lent},
+    pool::Database,
+    portable::Connection,
+    sql::expand,
 };
 use crate::Error;
 
@@ -219,7 +222,7 @@ impl Store for Mysql {
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
         let session = Connected::open(&self.outbox, &self.pool, limits).await?;
-        super::plaintext::warn_once::<sqlx::MySql>(&self.pool.last_options()).await;
+        super::connecting::plaintext::warn_once::<sqlx::MySql>(&self.pool.last_options()).await;
         Ok(Box::new(session))
     }
 

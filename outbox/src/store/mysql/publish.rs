@@ -18,8 +18,8 @@ use super::{
     super::{
         Dialect, Due, Envelope, On, Prepared, Published,
         by_text::{taken_keys, transaction},
+        interface::publish::{CHUNK_BYTES, Existing, Writer, write},
         is_unknown_savepoint,
-        publish::{CHUNK_BYTES, Existing, Writer, write},
         row::Columns as _,
         sql::{block, fill, fill_state},
     },

@@ -7,8 +7,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, Trans
 
 use super::{
     super::{
-        Access, Executor, Limits, On, Prepared, ServerStatus, Session, admin::Connection,
-        connector::Connector,
+        Access, Executor, Limits, On, Prepared, ServerStatus, Session,
+        connecting::connector::Connector, portable::Connection,
     },
     connect::status,
     version::Server,

@@ -16,10 +16,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        LeaseId, Prepared, Renewed, Settlement, Settles, micros,
+        LeaseId, Prepared, Renewed, Settlement, Settles,
+        interface::settle::RowAction,
+        micros,
         retry::{GIVE_WAY, retry},
         row::{Columns as _, stored},
-        settle::RowAction,
         sql::{fill, statements},
     },
     Query, ended,

@@ -4,7 +4,7 @@ use sqlx::MySqlConnection;
 use uuid::Uuid;
 
 use super::{
-    super::{Claim, Prepared, Reclaimed, reclaim::reclaim, sql::statements},
+    super::{Claim, Prepared, Reclaimed, portable::reclaim::reclaim, sql::statements},
     claim::{Rows, claim_due},
 };
 use crate::lifecycle::Retry;

@@ -8,9 +8,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime,
-        admin::statement::{Sql, Value as Parameter},
-        micros,
+        DbTime, micros,
+        portable::statement::{Sql, Value as Parameter},
         row::Columns,
     },
     Query,

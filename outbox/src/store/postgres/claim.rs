@@ -10,7 +10,7 @@ use super::{
     super::{
         Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
         micros,
-        reclaim::{Expired, ExpiredRows, Run, reclaim},
+        portable::reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, stored},
         sql::{block, statements},
     },

@@ -9,7 +9,7 @@ use sqlx::{
 use super::DEFAULT_SCHEMA;
 use crate::store::{
     Credentials, DbTime, Login, ServerId, ServerStatus, Table,
-    connector::Networked,
+    connecting::connector::Networked,
     fault::lacks_privilege,
     sql::{block, fill},
 };

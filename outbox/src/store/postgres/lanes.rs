@@ -8,8 +8,8 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer, lanes::positions, micros,
-        row::Columns as _, sql::statements,
+        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer,
+        interface::lanes::positions, micros, row::Columns as _, sql::statements,
     },
     Query,
     session::Connected,

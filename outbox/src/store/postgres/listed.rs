@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Awaited, Claim, Claimed, Executor, ListedClaims, Listing, On, Prepared, Reclaimed, micros,
-        reclaim::reclaim, row::Columns as _, sql::statements,
+        portable::reclaim::reclaim, row::Columns as _, sql::statements,
     },
     claim::{Rows, of_claim},
     session::Connected,

@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _, Transaction};
 use super::{
     super::{
         Table,
-        migrate::{
+        interface::migrate::{
             DECODE, Migrated, Migrations, SWITCH, Version, decoded_too_early, is_applied, is_due,
         },
         scripts::name_is_taken,

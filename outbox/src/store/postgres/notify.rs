@@ -62,7 +62,7 @@ impl ListenerFactory for Listeners {
         let Some(pool) = pool.context(LISTENING)? else {
             return Ok(None);
         };
-        crate::store::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
+        crate::store::connecting::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
         let mut listener = PgListener::connect_with(&pool).await.context(LISTENING)?;
         let connection = sqlx::Acquire::acquire(&mut listener)
             .await

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Due, Envelope, On, Prepared, Published,
-        publish::{Existing, Writer, write},
+        interface::publish::{Existing, Writer, write},
         row::Columns as _,
         sql::{block, fill, fill_state},
     },

@@ -11,8 +11,10 @@ use sqlx::{
 use tokio::time::{Instant, timeout_at};
 
 use super::super::{
-    connector::{self, Networked as _},
-    credentials::Provider,
+    connecting::{
+        connector::{self, Networked as _},
+        credentials::Provider,
+    },
     is_connection, is_down, is_replica,
     sql::block,
 };

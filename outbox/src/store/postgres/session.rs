@@ -18,7 +18,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Access, Executor, Limits, On, Prepared, ServerId, ServerStatus, Session, admin::Connection,
+        Access, Executor, Limits, On, Prepared, ServerId, ServerStatus, Session,
+        portable::Connection,
     },
     Query,
     connect::status,
@@ -95,7 +96,7 @@ impl Connected {
                 "BEGIN".to_owned(),
             )
         };
-        crate::store::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
+        crate::store::connecting::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
         let (status, is_read_only_by_default) =
             status(&mut connection, Some(&outbox.settings().table))
                 .await

@@ -8,9 +8,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Address, LeaseId, Prepared, Renewed, Settlement, Settles, micros,
+        Address, LeaseId, Prepared, Renewed, Settlement, Settles,
+        interface::settle::{RowAction, RowChange},
+        micros,
         row::{Columns as _, stored},
-        settle::{RowAction, RowChange},
         sql::statements,
     },
     Query,

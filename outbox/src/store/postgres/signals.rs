@@ -1,10 +1,10 @@
-//! The statements that notify relays; see [`wake`](super::super::wake).
+//! The statements that notify relays; see [`wake`](super::super::notify::wake).
 
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-pub(super) use super::super::wake::Signals;
+pub(super) use super::super::notify::wake::Signals;
 use super::{
     super::{Announcement, Envelope, Prepared, sql::fill},
     Query,

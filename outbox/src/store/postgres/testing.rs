@@ -4,7 +4,9 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection};
 use uuid::Uuid;
 
 use super::{
-    super::{Claim, Claimed, Prepared, Reclaimed, micros, reclaim::reclaim, sql::statements},
+    super::{
+        Claim, Claimed, Prepared, Reclaimed, micros, portable::reclaim::reclaim, sql::statements,
+    },
     claim::Rows,
 };
 use crate::lifecycle::Retry;

@@ -16,9 +16,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Address, DbTime, Prepared,
-        admin::statement::{Sql, Value},
-        micros,
+        Address, DbTime, Prepared, micros,
+        portable::statement::{Sql, Value},
         row::{Columns, limit},
     },
     Query,

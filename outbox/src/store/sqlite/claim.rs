@@ -10,8 +10,8 @@ use uuid::Uuid;
 use super::{
     super::{
         Claim, Claimed, Claims, DbTime, Executor, On, Prepared, Probe, Reclaimed, Watermark,
-        claim::BytesLeft,
-        reclaim::{Expired, ExpiredRows, Run, reclaim},
+        interface::claim::BytesLeft,
+        portable::reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, routes_json},
         sql::statements,
     },

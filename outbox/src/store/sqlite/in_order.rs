@@ -13,8 +13,8 @@ use uuid::Uuid;
 use super::{
     super::{
         DbTime, GroupClaim, GroupRows, OrderedClaim, OrderedRow, Prepared,
-        claim::BytesLeft,
-        group_merge::{Head, MOST_UNMERGED, Reads},
+        interface::claim::BytesLeft,
+        portable::group_merge::{Head, MOST_UNMERGED, Reads},
         row::Columns as _,
     },
     lanes::read_lanes,

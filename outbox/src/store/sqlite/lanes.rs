@@ -11,8 +11,8 @@ use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
         OrderedClaim, OrderedRow, Release, Restored, Restorer,
-        admin::routes::queues_json,
-        lanes::{listed_lanes, positions},
+        interface::lanes::{listed_lanes, positions},
+        portable::routes::queues_json,
         row::Columns as _,
         sql::statements,
     },

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, DbTime, ListedClaims, Listing, Reclaimed, reclaim::reclaim,
+        Claim, Claimed, DbTime, ListedClaims, Listing, Reclaimed, portable::reclaim::reclaim,
         row::Columns as _, sql::statements,
     },
     Connected,

@@ -7,8 +7,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqliteConnec
 use super::{
     super::{
         Table,
-        lent::Lent,
-        migrate::{
+        connecting::lent::Lent,
+        interface::migrate::{
             Migrated, MigrationScript, Migrations, SWITCH, Version, decoded_too_early, is_due,
         },
         scripts::name_is_taken,

@@ -38,7 +38,7 @@ pub(super) use self::{publish::insert, values::bind};
 use super::{
     Access, Admin, Claims as _, Executor, Limits, ListenerAddress, ListenerFactory, Migrated,
     MissingPrivileges, On, Prepared, ServerId, ServerStatus, Session, Settings, Store, Uses,
-    Version, admin::Connection, pool::Database, sql::expand_for_sqlite,
+    Version, pool::Database, portable::Connection, sql::expand_for_sqlite,
 };
 use crate::{Error, error::Context as _};
 

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::super::{Claimed, DbTime, claim::LastFailure};
+use super::super::{Claimed, DbTime, interface::claim::LastFailure};
 use crate::expiry::{OnExpiry, StoredExpiry};
 
 /// A row in the JSON text that `claimed_at_once` returns. The fields are in the order of its columns.

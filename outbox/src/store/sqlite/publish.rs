@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Dialect, Envelope, On, Prepared, Published,
-        publish::{Existing, Writer, write},
+        interface::publish::{Existing, Writer, write},
         row::Columns as _,
         sql::{block, expand, fill, fill_state},
         verify_on_sqlite,

@@ -13,9 +13,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        LeaseId, Prepared, Renewed, Settlement, Settles, Verdict, is_retryable,
+        LeaseId, Prepared, Renewed, Settlement, Settles, Verdict,
+        interface::settle::{RowAction, RowChange},
+        is_retryable,
         row::Columns as _,
-        settle::{RowAction, RowChange},
         sql::statements,
     },
     Connected, Query,

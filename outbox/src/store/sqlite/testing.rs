@@ -4,7 +4,7 @@ use sqlx::SqliteConnection;
 use uuid::Uuid;
 
 use super::{
-    super::{Claim, Claimed, Prepared, Reclaimed, reclaim::reclaim, sql::statements},
+    super::{Claim, Claimed, Prepared, Reclaimed, portable::reclaim::reclaim, sql::statements},
     claim::Rows,
     values::millis,
 };

@@ -8,9 +8,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime,
-        admin::statement::{Sql, Value},
-        micros,
+        DbTime, micros,
+        portable::statement::{Sql, Value},
         row::{Columns, limit},
     },
     Query,

@@ -218,7 +218,7 @@ SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payl
 WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL;
 
 -- name: follow
--- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', earlier CHAR(32) PATH '$[1]', waits INT PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 SET o.follows = UNHEX(asked.earlier), o.unsettled = asked.waits, o.leased_until = IF(asked.waits, UTC_TIMESTAMP(6), NULL)

@@ -153,7 +153,7 @@ WHERE o.id = (row->>0)::uuid AND o.state = 'pending' AND o.attempts = 0 AND o.re
 RETURNING o.id::text AS answer;
 
 -- name: follow
--- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE "public"."outbox"
 SET follows = ($1::text::json->>1)::uuid, unsettled = ($1::text::json->>2)::int,
     leased_until = CASE WHEN $1::text::json->>2 = '1' THEN clock_timestamp() END

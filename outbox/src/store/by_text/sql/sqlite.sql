@@ -100,7 +100,7 @@ WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0 AND redrives = 0 AND se
 RETURNING id AS answer;
 
 -- name: follow
--- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `admin/followers.rs`.
+-- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET follows = ?1->>1, unsettled = ?1->>2, leased_until = iif(?1->>2, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), NULL)
 WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0

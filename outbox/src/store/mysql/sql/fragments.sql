@@ -147,7 +147,7 @@ o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.
                     o.sealed <<1>> <<7>> OR o.sealed = <<7>> AND o.share <<1>> <<8>>))))));
 
 -- name: rows_in_span
--- The rows between the route that ?1 to ?7 give, and the route that ?8 to ?14 give. See `admin/spans.rs`.
+-- The rows between the route that ?1 to ?7 give, and the route that ?8 to ?14 give. See `portable/spans.rs`.
 `outbox` AS o FORCE INDEX (route)
 WHERE {{route_is(>, ?1, ?2, ?3, ?4, ?5, ?6, ?7)}} AND {{route_is(<, ?8, ?9, ?10, ?11, ?12, ?13, ?14)}};
 
