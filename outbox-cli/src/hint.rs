@@ -20,11 +20,11 @@ impl fmt::Display for Program {
 /// Notes the options to repeat. A value that may contain a password gets a placeholder, so that the command cannot reach another database.
 pub(crate) fn repeat(args: &args::Database) {
     let url = args.database.as_deref();
-    let url = url.map(|it| {
-        if url::holds_password(it) || url::may_be_cut(it) {
+    let url = url.map(|given| {
+        if url::holds_password(given) || url::may_be_cut(given) {
             "URL"
         } else {
-            it
+            given
         }
     });
     let command = args.password_command.as_ref().map(|_| "CMD");

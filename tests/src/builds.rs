@@ -55,13 +55,13 @@ pub mod old {
     }
 
     #[outbox::handler]
-    pub(crate) async fn ordered(it: Ordered, State(log): State<PathBuf>, delivery: Delivery) {
-        note(&log, &delivery, format!("old: {it:?}"));
+    pub(crate) async fn ordered(message: Ordered, State(log): State<PathBuf>, delivery: Delivery) {
+        note(&log, &delivery, format!("old: {message:?}"));
     }
 
     #[outbox::handler]
-    pub(crate) async fn mailed(it: Mailed, State(log): State<PathBuf>, delivery: Delivery) {
-        note(&log, &delivery, format!("old: {it:?}"));
+    pub(crate) async fn mailed(message: Mailed, State(log): State<PathBuf>, delivery: Delivery) {
+        note(&log, &delivery, format!("old: {message:?}"));
     }
 
     /// What the old build handles.
@@ -112,13 +112,13 @@ pub mod new {
     }
 
     #[outbox::handler]
-    pub(crate) async fn ordered(it: Ordered, State(log): State<PathBuf>, delivery: Delivery) {
-        note(&log, &delivery, format!("new: {it:?}"));
+    pub(crate) async fn ordered(message: Ordered, State(log): State<PathBuf>, delivery: Delivery) {
+        note(&log, &delivery, format!("new: {message:?}"));
     }
 
     #[outbox::handler]
-    pub(crate) async fn mailed(it: Mailed, State(log): State<PathBuf>, delivery: Delivery) {
-        note(&log, &delivery, format!("new: {it:?}"));
+    pub(crate) async fn mailed(message: Mailed, State(log): State<PathBuf>, delivery: Delivery) {
+        note(&log, &delivery, format!("new: {message:?}"));
     }
 
     /// What the new build handles.

@@ -36,7 +36,7 @@ pub(crate) fn complete(
     if config.get(MAX_BYTES).is_none() {
         config.set(MAX_BYTES, LARGEST_RECORD);
         // A broker would reject larger batches of small records, which would then be sent one by one.
-        let batch = config.get("batch.size").and_then(|it| it.parse().ok());
+        let batch = config.get("batch.size").and_then(|size| size.parse().ok());
         if batch > Some(LARGEST_BATCH) {
             config.set("batch.size", LARGEST_BATCH.to_string());
         }

@@ -86,7 +86,7 @@ impl Shared {
         let mut attempt = self.0.lock();
         if attempt
             .get()
-            .is_some_and(|opened| !opened.as_ref().is_ok_and(|it| it.is_kept()))
+            .is_some_and(|opened| !opened.as_ref().is_ok_and(|connection| connection.is_kept()))
         {
             *attempt = Arc::default();
         }

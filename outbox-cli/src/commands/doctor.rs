@@ -26,7 +26,9 @@ pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Fai
     for finding in &mut findings {
         finding.fix = for_a_shell(&finding.fix);
     }
-    let is_ok = !findings.iter().any(|it| it.is_error || args.strict);
+    let is_ok = !findings
+        .iter()
+        .any(|finding| finding.is_error || args.strict);
     let note = matches!(database.pool, Pool::Sqlite(_)).then_some(SQLITE_RULE);
     let printed = if args.json {
         print_json(&json!({

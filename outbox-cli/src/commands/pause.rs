@@ -58,7 +58,7 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
         let reason = pause
             .reason
             .as_deref()
-            .map(|it| format!(" --reason {}", word(it)));
+            .map(|reason| format!(" --reason {}", word(reason)));
         tell(&format!(
             "this has also ended the separate pause of {subscriber}; to pause it again: {OUTBOX} pause {subscriber}{}",
             reason.unwrap_or_default()

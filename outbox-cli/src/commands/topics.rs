@@ -29,13 +29,19 @@ pub(super) async fn is_known(database: &Database, topic: &str) -> Result<bool, F
 
 /// Whether `name` is `topic`, or the topic to which the subscriber `topic` belongs.
 pub(super) fn includes(name: &str, topic: &str) -> bool {
-    topic == name || topic.split_once('@').is_some_and(|(it, _)| it == name)
+    topic == name
+        || topic
+            .split_once('@')
+            .is_some_and(|(published, _)| published == name)
 }
 
 /// Returns the arguments of the `outbox resume` commands that let this topic or subscriber continue.
 pub(super) fn pauses_of(stats: &Stats, topic: &str) -> Vec<String> {
     let all = stats.all_paused.iter().map(|_| "--all".to_owned());
-    let by_name = stats.paused.iter().find(|it| includes(&it.topic, topic));
+    let by_name = stats
+        .paused
+        .iter()
+        .find(|pause| includes(&pause.topic, topic));
     // Resuming the whole topic would also end the pauses that its subscribers have for other reasons.
     let narrowest = by_name.map(
         |pause| match paused_subscribers(stats, &pause.topic).next() {
@@ -52,7 +58,7 @@ pub(super) fn paused_subscribers<'s>(
     topic: &str,
 ) -> impl Iterator<Item = &'s Paused> {
     let pauses = stats.paused.iter();
-    pauses.filter(move |it| it.topic != topic && includes(topic, &it.topic))
+    pauses.filter(move |pause| pause.topic != topic && includes(topic, &pause.topic))
 }
 
 /// Lists the topics that have dead letters, unless `topic` is one of them.

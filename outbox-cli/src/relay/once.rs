@@ -61,7 +61,7 @@ pub(super) async fn run(
             };
             routes.retain(|route| {
                 let (topic, subscriber) = split_queue(&route.topic);
-                let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
+                let is_ours = plan.forwards.get(topic).is_some_and(|forward| topic == route.topic || forward.line.serves(subscriber));
                 is_ours && !route.paused && !plan.left_of(topic).any(|taken| route.topic == format!("{topic}@{}", taken.subscriber))
             });
             return report(counts, &routes, is_strict);
@@ -81,10 +81,10 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
     // Another relay may have delivered a message that this run left.
     let undelivered = routes
         .iter()
-        .map(|it| it.due + it.scheduled + it.processing)
+        .map(|route| route.due + route.scheduled + route.processing)
         .sum();
     let postponed = print_counts(counts, undelivered)?;
-    let due: u64 = routes.iter().map(|it| it.due).sum();
+    let due: u64 = routes.iter().map(|route| route.due).sum();
     if due > 0 {
         tell(&format!(
             "at least {due} due messages remain; `{OUTBOX} stats` shows why"

@@ -60,13 +60,15 @@ async fn examine(url: &str, args: &str) -> Findings {
     let report: Value =
         serde_json::from_str(&ran.out).unwrap_or_else(|_| panic!("{}", ran.shown()));
     let mut findings = report["findings"].as_array().expect("a list").clone();
-    let is_ok = findings.iter().all(|it| it["severity"] == "warning");
+    let is_ok = findings
+        .iter()
+        .all(|finding| finding["severity"] == "warning");
     assert_eq!(
         (ran.code, &report["ok"]),
         (if is_ok { 0 } else { 4 }, &is_ok.into())
     );
     // Other tests use the same server's connections.
-    findings.retain(|it| !it.to_string().contains("max_connections"));
+    findings.retain(|finding| !finding.to_string().contains("max_connections"));
     Findings(findings)
 }
 
@@ -74,7 +76,9 @@ impl Findings {
     /// Asserts the severity and the check of every finding.
     #[track_caller]
     fn are(&self, expected: &[&str]) -> &Self {
-        let name = |it: &Value| format!("{} {}", it["severity"], it["check"]).replace('"', "");
+        let name = |finding: &Value| {
+            format!("{} {}", finding["severity"], finding["check"]).replace('"', "")
+        };
         let mut found = Vec::from_iter(self.0.iter().map(name));
         found.dedup();
         assert_eq!(found, expected, "{self:#?}");
@@ -84,7 +88,9 @@ impl Findings {
     #[track_caller]
     fn mention(&self, text: &str) -> &Self {
         assert!(
-            self.0.iter().any(|it| it.to_string().contains(text)),
+            self.0
+                .iter()
+                .any(|finding| finding.to_string().contains(text)),
             "{text}: {self:#?}"
         );
         self
@@ -94,7 +100,7 @@ impl Findings {
         for statement in self
             .0
             .iter()
-            .flat_map(|it| it["sql"].as_array().expect("a list"))
+            .flat_map(|finding| finding["sql"].as_array().expect("a list"))
         {
             owner
                 .execute(statement.as_str().expect("a statement"))

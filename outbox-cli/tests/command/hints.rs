@@ -238,7 +238,10 @@ async fn a_subscriber_does_not_lose_its_own_pause_unnoticed(db: Db) {
     relay.drain().await.expect("drains");
     let pauses = async || {
         let stats = each!(db, pool => Outbox::default().stats(pool).await).expect("counts");
-        let pauses = stats.paused.into_iter().map(|it| (it.topic, it.reason));
+        let pauses = stats
+            .paused
+            .into_iter()
+            .map(|pause| (pause.topic, pause.reason));
         pauses.collect::<Vec<_>>()
     };
     let rebuild = ["pause", "lab.task@crm", "--reason", "crm's rebuild"];

@@ -323,7 +323,8 @@ impl Diff<'_> {
             }
         }
         for (pattern, old) in entries(old, "patternProperties") {
-            if let Some((_, new)) = entries(new, "patternProperties").find(|(it, _)| *it == pattern)
+            if let Some((_, new)) =
+                entries(new, "patternProperties").find(|(other, _)| *other == pattern)
             {
                 self.schema(old, new, &below(path, "*"));
             }

@@ -19,9 +19,17 @@ pub(super) fn section(visit: &Visit, stats: &Stats, queue: &str) -> Markup {
     let (topic, _) = split(queue);
     let mut endpoints = BTreeMap::<_, Vec<&LiveRelay>>::new();
     for relay in &stats.relays {
-        for it in relay.endpoints.iter().filter(|it| it.topic == topic) {
+        for endpoint in relay
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.topic == topic)
+        {
             endpoints
-                .entry((it.role, it.subscriber.as_deref(), &*it.name))
+                .entry((
+                    endpoint.role,
+                    endpoint.subscriber.as_deref(),
+                    &*endpoint.name,
+                ))
                 .or_default()
                 .push(relay);
         }

@@ -207,7 +207,7 @@ fn keys(visit: &Visit, keys: &[BlockedKey]) -> Markup {
                                 (describe_blocker(key.blocker.state))
                             }
                             @if key.blocker.topic != key.topic { " in " (foreign(&key.blocker.topic)) }
-                            @if let Some(failure) = key.blocker.last_failure.as_ref().map(|it| visit.visible(it)) {
+                            @if let Some(failure) = key.blocker.last_failure.as_ref().map(|failure| visit.visible(failure)) {
                                 @if let Some(reason) = failure.postponement() {
                                     ": " (dead::last_error(Some(reason)))
                                 } @else {

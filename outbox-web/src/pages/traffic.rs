@@ -47,10 +47,14 @@ impl View {
 
     /// Uses the shortest period that covers all reports, by default. The charts of a new outbox would otherwise be almost empty.
     fn fitted(mut self, mut traffic: Traffic) -> (Self, Traffic) {
-        let reported = traffic.minutes.iter().skip_while(|it| it.is_none()).count() as u64;
+        let reported = traffic
+            .minutes
+            .iter()
+            .skip_while(|minute| minute.is_none())
+            .count() as u64;
         let shortest = PERIODS
             .into_iter()
-            .find(|it| (reported..self.minutes).contains(it));
+            .find(|period| (reported..self.minutes).contains(period));
         if let Some(minutes) = shortest.filter(|_| self.is_default) {
             let hidden = traffic.minutes.len().saturating_sub(minutes as usize);
             traffic.minutes.drain(..hidden);

@@ -43,7 +43,7 @@ async fn send(page: &Router, request: Request<Body>) -> Answer {
     let location = response
         .headers()
         .get("location")
-        .and_then(|it| it.to_str().ok());
+        .and_then(|value| value.to_str().ok());
     let location = location.unwrap_or_default().to_owned();
     let body = to_bytes(response.into_body(), usize::MAX).await;
     let html = String::from_utf8(body.expect("a body").into()).expect("a text");

@@ -123,7 +123,7 @@ mod tests {
         let text = text.map_or_else(String::new, |failed| failed.text.clone());
         let decisions = failed
             .iter()
-            .map(|failed| failed.as_ref().map(|it| it.decision));
+            .map(|failed| failed.as_ref().map(|failure| failure.decision));
         (decisions.collect(), text)
     }
 

@@ -213,7 +213,7 @@ impl FromStr for DeadLettersCursor {
             let micros = micros
                 .parse()
                 .ok()
-                .filter(|it| (0..END_OF_TIME).contains(it));
+                .filter(|micros| (0..END_OF_TIME).contains(micros));
             Some(Self(Cursor {
                 at: DbTime::from_micros(micros?),
                 id: id.parse().ok()?,

@@ -58,7 +58,10 @@ impl Plan {
     /// Explains the difference to a person, if the operation has ended and has `changed` fewer messages than planned.
     #[must_use]
     pub fn shortfall(self, changed: u64) -> Option<String> {
-        let missed = self.count.checked_sub(changed).filter(|it| *it > 0)?;
+        let missed = self
+            .count
+            .checked_sub(changed)
+            .filter(|missed| *missed > 0)?;
         let at_least = if self.is_exact { "" } else { "at least " };
         let messages = match missed {
             1 => "1 confirmed message was".to_owned(),
@@ -97,7 +100,7 @@ impl Bulk {
         let mut work = self.work?;
         let at = work.fix_time(None).await?;
         let limit = self.limit.into_iter().chain([most]).min();
-        let count = work.count(limit.filter(|it| *it < u64::MAX)).await;
+        let count = work.count(limit.filter(|limit| *limit < u64::MAX)).await;
         work.end().await;
         let count = count?;
         Ok(Plan {

@@ -481,9 +481,15 @@ impl RouteStats {
                 .and_then(|failing| Some(failing.since?.into())),
             last_failed: failing.as_ref().and_then(|failing| failing.id),
             last_error: failing.and_then(|failing| failing.error),
-            postponed: sum.postponed.as_ref().map_or(0, |it| it.count),
-            oldest_postponed: sum.postponed.as_ref().and_then(|it| it.oldest),
-            last_postponed: sum.postponed.and_then(|it| it.id),
+            postponed: sum
+                .postponed
+                .as_ref()
+                .map_or(0, |postponed| postponed.count),
+            oldest_postponed: sum
+                .postponed
+                .as_ref()
+                .and_then(|postponed| postponed.oldest),
+            last_postponed: sum.postponed.and_then(|postponed| postponed.id),
         }
     }
 

@@ -99,7 +99,9 @@ pub(crate) fn check_propagator() {
     #[cfg(feature = "opentelemetry")]
     {
         static WARNED: std::sync::Once = std::sync::Once::new();
-        if opentelemetry::global::get_text_map_propagator(|it| it.fields().next().is_none()) {
+        if opentelemetry::global::get_text_map_propagator(|propagator| {
+            propagator.fields().next().is_none()
+        }) {
             WARNED.call_once(|| {
                 tracing::warn!(
                     "traces do not continue from a publisher to its handler, because `opentelemetry` 0.33 has no propagator; call its \

@@ -70,7 +70,7 @@ impl Checkpoint {
     /// Like [`begin_at`](Self::begin_at), for an exclusive source that has no parts, and has got no [`position`](super::Start::position).
     /// The next reader gets this one, unless a record was stored meanwhile. A position with a NUL is ignored.
     pub fn begin_at_position(&self, position: impl Into<String>) {
-        let position = Some(position.into()).filter(|it| !it.contains('\0'));
+        let position = Some(position.into()).filter(|position| !position.contains('\0'));
         self.state().beginning.get_or_insert_default().position = position;
     }
 

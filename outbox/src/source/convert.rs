@@ -293,12 +293,12 @@ impl Converter {
 
     /// A hash of everything that decides which records are unrouted. If it changes needlessly, they are only examined once more.
     pub(crate) fn routing(&self) -> i64 {
-        let topics = self.topics.values().map(|it| {
+        let topics = self.topics.values().map(|accepted| {
             (
-                it.topic,
-                &it.versions,
-                it.is_ordered,
-                it.message.decode.is_some(),
+                accepted.topic,
+                &accepted.versions,
+                accepted.is_ordered,
+                accepted.message.decode.is_some(),
             )
         });
         let settings = (

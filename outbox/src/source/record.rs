@@ -194,7 +194,7 @@ impl Record {
     pub(crate) fn refuse(&self) -> bool {
         let refusal = self.refusal.as_ref();
         refusal
-            .inspect(|it| it.0.store(true, Ordering::Release))
+            .inspect(|refusal| refusal.0.store(true, Ordering::Release))
             .is_some()
     }
 

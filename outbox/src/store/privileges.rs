@@ -359,16 +359,16 @@ impl Purpose {
     pub(super) fn explains(granted: &[(&str, &str)], dialect: Dialect) -> bool {
         let pairs = |purposes: Vec<&Self>| {
             let privileges = purposes.into_iter().flat_map(Self::privileges);
-            Vec::from_iter(privileges.map(|it| (it.table, it.action)))
+            Vec::from_iter(privileges.map(|privilege| (privilege.table, privilege.action)))
         };
         let mut kinds = KINDS.to_vec();
         kinds.retain(|&kind| {
             let mut purposes = Self::of(&[kind], dialect);
             purposes.retain(|purpose| purpose.is_essential);
-            pairs(purposes).iter().all(|it| granted.contains(it))
+            pairs(purposes).iter().all(|pair| granted.contains(pair))
         });
         let printed = pairs(Self::of(&kinds, dialect));
-        granted.iter().all(|it| printed.contains(it))
+        granted.iter().all(|pair| printed.contains(pair))
     }
 
     /// Whether the purpose concerns the inbox, whose table is optional.
@@ -433,15 +433,17 @@ impl Privilege {
     /// SELECT on each table that the migrations create, in the order of their names.
     pub(crate) fn on_each_table() -> Vec<Self> {
         let mut all = Self::all();
-        all.retain(|it| it.action == "SELECT" && !it.is_on_inbox());
-        all.sort_by_key(|it| it.table);
+        all.retain(|privilege| privilege.action == "SELECT" && !privilege.is_on_inbox());
+        all.sort_by_key(|privilege| privilege.table);
         all
     }
 
     /// The privilege to empty each table, which no role needs. `action` is the database's name for it.
     pub(crate) fn truncations(action: &'static str) -> Vec<Self> {
-        let deletes = Self::all().into_iter().filter(|it| it.action == "DELETE");
-        distinct(deletes.map(|it| (it.table, action)))
+        let deletes = Self::all()
+            .into_iter()
+            .filter(|privilege| privilege.action == "DELETE");
+        distinct(deletes.map(|privilege| (privilege.table, action)))
     }
 
     /// Every way to read or write the rows of any table.

@@ -107,7 +107,7 @@ fn expand_with(sql: &str, fragments: &Fragments) -> String {
         let (reference, after) = after.split_once("}}").expect("a reference is closed");
         let call = reference
             .strip_suffix(')')
-            .and_then(|it| it.split_once('('));
+            .and_then(|call| call.split_once('('));
         let (name, arguments) = call.unwrap_or((reference, ""));
         let Some(&fragment) = fragments.get(name) else {
             panic!("there is no fragment of this name: {name}")

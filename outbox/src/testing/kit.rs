@@ -359,7 +359,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
             return Ok(match (row.state, row.errors.last().cloned()) {
                 (MessageState::Delivered, _) => continue,
                 (MessageState::Dead, failure) => Outcome::Dead {
-                    reason: failure.map(|it| it.text).unwrap_or_default(),
+                    reason: failure.map(|failure| failure.text).unwrap_or_default(),
                 },
                 (_, Some(failure)) => Outcome::of_failure(failure, due_in),
                 (_, None) => Outcome::NotDue { due_in },

@@ -57,7 +57,7 @@ fn no_published_crate_includes_a_file_outside_its_folder() {
     let mut packages = [entries(&root()), entries(&root().join("brokers"))].concat();
     packages.retain(|folder| {
         fs::read_to_string(folder.join("Cargo.toml"))
-            .is_ok_and(|it| !it.contains("publish = false"))
+            .is_ok_and(|manifest| !manifest.contains("publish = false"))
     });
     assert!(packages.len() > 10, "{packages:?}");
     for package in &packages {

@@ -128,7 +128,8 @@ fn a_set_loses_the_duplicates_and_the_order_of_a_list() {
     let read: Set = serde_json::from_str(r#"{"a":[2,1,2]}"#).expect("it is read");
     assert_eq!(read.a.map(Vec::from_iter), Some(vec![1, 2]));
 
-    let [list, set] = [Schema::of::<List>(), Schema::of::<Set>()].map(|it| it.expect("a schema"));
+    let [list, set] =
+        [Schema::of::<List>(), Schema::of::<Set>()].map(|schema| schema.expect("a schema"));
     for (older, newer, expected) in [(&list, &set, BACKWARD), (&set, &list, FORWARD)] {
         let changes = older.changes(newer);
         let at_field = || changes.iter().filter(|change| change.path == "a");

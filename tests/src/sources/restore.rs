@@ -65,7 +65,13 @@ impl Pair {
 
     /// Waits until a replica has read from the broker.
     pub async fn reads(&self) {
-        let states = async || Vec::from_iter(self.receivers.iter().map(|it| it.sources()[0].state));
+        let states = async || {
+            Vec::from_iter(
+                self.receivers
+                    .iter()
+                    .map(|receiver| receiver.sources()[0].state),
+            )
+        };
         eventually(LONG, states, |states| {
             states.contains(&SourceState::Reading)
         })

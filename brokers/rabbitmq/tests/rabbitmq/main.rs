@@ -188,7 +188,8 @@ impl Server {
     /// Starts another node, which joins this one's cluster.
     async fn join(&self) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let [ours, theirs] = [&self.folder, &folder].map(|it| it.path().join(".erlang.cookie"));
+        let [ours, theirs] =
+            [&self.folder, &folder].map(|folder| folder.path().join(".erlang.cookie"));
         std::fs::copy(ours, theirs).expect("a cookie");
         let node = Self::start(folder, [free_port(), free_port(), self.ports[2]], None).await;
         let join = format!("join_cluster outbox{}@localhost", self.ports[0]);

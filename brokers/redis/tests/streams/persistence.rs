@@ -83,7 +83,8 @@ async fn a_relay_starts_while_the_server_replays_its_file() {
             .ok()
     };
     eventually(LONG, info, |info| {
-        info.as_ref().is_some_and(|it| it.contains("\nloading:1"))
+        info.as_ref()
+            .is_some_and(|info| info.contains("\nloading:1"))
     })
     .await;
     let relay = relay!(db, ROUTER, server.sink()).spawn();

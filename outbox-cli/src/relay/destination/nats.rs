@@ -150,7 +150,9 @@ impl Connection {
                     Event::ServerError(ServerError::Other(text)) => {
                         denied.send_modify(|denials| {
                             denials.retain(|_, at: &mut Instant| at.elapsed() < DENIAL_EXPLAINS);
-                            denials.extend(denied_subject(&text).map(|it| (it, Instant::now())));
+                            denials.extend(
+                                denied_subject(&text).map(|subject| (subject, Instant::now())),
+                            );
                         });
                     }
                     _ => {}

@@ -141,7 +141,7 @@ async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
         outbox_tests::each!(db, pool => outbox::Relay::builder("lab", pool, &STEPS).build().await)
             .expect("builds");
     let forwards = ["a", "b", "c"]
-        .map(|it| format!("'step.{it}' = {{ to = 'http.hooks', ordered = true }}\n"));
+        .map(|step| format!("'step.{step}' = {{ to = 'http.hooks', ordered = true }}\n"));
     let text = format!("[forward]\n{}{hooks}", forwards.concat());
     let old = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it") + "/outbox";
     let (new, mut rng) = (

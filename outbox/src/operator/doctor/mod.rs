@@ -227,7 +227,7 @@ async fn examine_tables(
     let history = Privilege::READ_HISTORY;
     let is_hidden = restrictions
         .iter()
-        .any(|it| it.privilege == history && !it.is_partial);
+        .any(|restriction| restriction.privilege == history && !restriction.is_partial);
     if !is_hidden && !role.lacking.contains(&history) {
         let versions = if role.held.contains(&history) {
             catalog.applied_migrations().await?
@@ -300,7 +300,7 @@ async fn unrouted(store: &dyn Store, roles: &[Role]) -> Result<Vec<Finding>, Err
     };
     Ok(found
         .iter()
-        .map(|it| Finding::warning("unrouted", it.to_string(), it.fix("outbox")))
+        .map(|unrouted| Finding::warning("unrouted", unrouted.to_string(), unrouted.fix("outbox")))
         .collect())
 }
 
@@ -317,11 +317,13 @@ async fn damaged(store: &dyn Store, versions: &[Version]) -> Result<Option<Findi
     }
     let fix = "have the owner run these statements one by one; if messages share a dedup key, first set it to NULL in all but one";
     let missing = store.missing_indexes().await?;
-    Ok(missing.map(|it| Finding::error("tables", it.problem, fix).with_sql(it.repair)))
+    Ok(missing
+        .map(|indexes| Finding::error("tables", indexes.problem, fix).with_sql(indexes.repair)))
 }
 
 fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {
-    let name = |it: &AlteredTable| format!("{} ({})", it.table, it.columns.join(", "));
+    let name =
+        |altered: &AlteredTable| format!("{} ({})", altered.table, altered.columns.join(", "));
     let columns = tables.iter().map(name).collect::<Vec<_>>().join(", ");
     (!tables.is_empty()).then(|| {
         Finding::error(
@@ -329,7 +331,7 @@ fn converted(tables: Vec<AlteredTable>) -> Option<Finding> {
             format!("these columns were converted from `ascii_bin`, so relays cannot read them: {columns}"),
             "exclude the outbox's tables from such conversions, and run these statements, during which publishers wait",
         )
-        .with_sql(tables.into_iter().flat_map(|it| it.repair).collect())
+        .with_sql(tables.into_iter().flat_map(|altered| altered.repair).collect())
     })
 }
 

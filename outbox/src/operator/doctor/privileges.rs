@@ -48,10 +48,12 @@ impl Review<'_> {
         let grantee = &self.role.grantee;
         let mut excess = [&self.role.held, truncations].concat();
         // A privilege on a column is judged by itself only if the role lacks it on the table.
-        excess.retain(|it| it.column.is_none() || !self.role.held.contains(&it.on_table()));
-        excess.retain(|&it| {
-            self.needing(it)
-                .chain(self.needing(it.on_table()))
+        excess.retain(|privilege| {
+            privilege.column.is_none() || !self.role.held.contains(&privilege.on_table())
+        });
+        excess.retain(|&privilege| {
+            self.needing(privilege)
+                .chain(self.needing(privilege.on_table()))
                 .next()
                 .is_none()
         });
@@ -77,8 +79,12 @@ impl Review<'_> {
             ),
         );
         // Revoking a privilege on a table also revokes it on the columns.
-        let mut columns = Vec::from_iter(self.purposes.iter().flat_map(|it| it.privileges()));
-        columns.retain(|it| excess.contains(&it.on_table()));
+        let mut columns = Vec::from_iter(
+            self.purposes
+                .iter()
+                .flat_map(|purpose| purpose.privileges()),
+        );
+        columns.retain(|privilege| excess.contains(&privilege.on_table()));
         let mut sql = self.catalog.revocations(&excess, grantee);
         sql.extend(self.catalog.grants(&columns, grantee));
         Some(finding.with_sql(sql))
@@ -88,22 +94,26 @@ impl Review<'_> {
         const CHECK: &str = "row_security";
         let catalog = self.catalog;
         let grantee = &self.role.grantee;
-        let is_needed = |it: &Restriction| self.needing(it.privilege).next().is_some();
+        let is_needed =
+            |restriction: &Restriction| self.needing(restriction.privilege).next().is_some();
         let mut findings = Vec::new();
-        let (hidden, policies) =
-            Restriction::select(restrictions, |it| is_needed(it) && !it.is_partial);
+        let (hidden, policies) = Restriction::select(restrictions, |restriction| {
+            is_needed(restriction) && !restriction.is_partial
+        });
         if !hidden.is_empty() {
             let problem = format!(
                 "no policy allows the role {grantee} {}",
                 catalog.describe(&hidden)
             );
-            let mut purposes = hidden.iter().flat_map(|it| self.needing(*it));
+            let mut purposes = hidden.iter().flat_map(|privilege| self.needing(*privilege));
             findings.push(Finding {
                 is_error: purposes.any(|purpose| purpose.is_essential),
                 ..Finding::error(CHECK, problem, RUN).with_sql(policies)
             });
         }
-        let (partly, _) = Restriction::select(restrictions, |it| is_needed(it) && it.is_partial);
+        let (partly, _) = Restriction::select(restrictions, |restriction| {
+            is_needed(restriction) && restriction.is_partial
+        });
         if !partly.is_empty() {
             findings.push(Finding::warning(
                 CHECK,
@@ -165,9 +175,9 @@ pub(super) fn exposed(exposure: Exposure) -> Finding {
 
 /// The error for tables that are open to anyone.
 pub(super) fn refusal(open: &[Exposure]) -> Error {
-    let mut grantees = Vec::from_iter(open.iter().map(|it| &*it.grantee));
+    let mut grantees = Vec::from_iter(open.iter().map(|exposure| &*exposure.grantee));
     grantees.dedup();
-    let revocations = Vec::from_iter(open.iter().map(|it| &*it.revocation));
+    let revocations = Vec::from_iter(open.iter().map(|exposure| &*exposure.revocation));
     Error::config(format!(
         "the outbox's tables are open to anyone who can act as {}; close them with the following statements, and then give a role \
          that must publish the grants of `outbox grants publisher --to ROLE`: {}",

@@ -32,7 +32,10 @@ impl Claimer<'_> {
             && claim_size(inputs) >= WORTH_SPLITTING
             && self.max_rows == CLAIM_BATCH
             && setup.store.has_parallel_claims()
-            && run.sessions.as_ref().is_some_and(|it| it.has_spares())
+            && run
+                .sessions
+                .as_ref()
+                .is_some_and(|sessions| sessions.has_spares())
             && setup.config.concurrency > 1;
         if !splits {
             return self

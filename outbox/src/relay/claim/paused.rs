@@ -49,7 +49,7 @@ impl Claimer<'_> {
         };
         let paused = served(|route| route.is_paused).map(|served| served.display_name);
         self.paused.update(paused.collect());
-        self.paused.withheld = withheld.iter().map(|it| it.route).collect();
+        self.paused.withheld = withheld.iter().map(|withheld| withheld.route).collect();
         let shared = served(|route| route.has_subscribers).map(|served| served.topic);
         let shared = Vec::from_iter(shared);
         let has_lost_subscribers =

@@ -147,7 +147,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     }
     rows.span = span.clone();
     let is_alone = messages.len() == 1;
-    let handled = Vec::from_iter(messages.iter().map(|it| it.delivery.message_id()));
+    let handled = Vec::from_iter(messages.iter().map(|message| message.delivery.message_id()));
     let call = std::panic::catch_unwind(AssertUnwindSafe(|| {
         let hooks = &deliveries.run.setup.config.hooks;
         let state = deliveries.run.setup.state.of(served.module);

@@ -111,7 +111,7 @@ impl Settler<'_> {
             if self
                 .parked
                 .first()
-                .is_some_and(|it| it.retry_at <= Instant::now())
+                .is_some_and(|parked| parked.retry_at <= Instant::now())
             {
                 let Parked { first, later, .. } = self.parked.remove(0);
                 self.requeue(later);
@@ -175,7 +175,8 @@ impl Settler<'_> {
     fn batch(&mut self) -> Vec<Settlement> {
         let mut most = self.queue.len().min(SETTLE_BATCH);
         if std::mem::take(&mut self.has_failed) {
-            let is_like_first = |it: &&Settlement| it.key.is_some() == self.queue[0].key.is_some();
+            let is_like_first =
+                |settlement: &&Settlement| settlement.key.is_some() == self.queue[0].key.is_some();
             most = self
                 .queue
                 .iter()
@@ -243,11 +244,11 @@ impl Settler<'_> {
                     // One of the rows may be the cause, so other outcomes go first where no order forbids it.
                     let was_ordered = batch[0].key.is_some();
                     self.queue
-                        .extend(batch.extract_if(.., |it| it.key.is_none()));
+                        .extend(batch.extract_if(.., |settlement| settlement.key.is_none()));
                     self.requeue(batch);
                     self.queue
                         .make_contiguous()
-                        .sort_by_key(|it| it.key.is_some() == was_ordered);
+                        .sort_by_key(|settlement| settlement.key.is_some() == was_ordered);
                     self.has_failed = true;
                     self.note(Err(&error));
                     return tokio::time::sleep(self.backoff.next()).await;
@@ -275,7 +276,9 @@ impl Settler<'_> {
             .iter_mut()
             .filter(|parked| parked.first.key.is_some())
         {
-            for later in batch.extract_if(.., |it| ordered_key(it) == ordered_key(&parked.first)) {
+            for later in batch.extract_if(.., |settlement| {
+                ordered_key(settlement) == ordered_key(&parked.first)
+            }) {
                 self.in_flight.park(Ticket::of(&later));
                 parked.later.push(later);
             }

@@ -60,7 +60,7 @@ impl Sibling {
         Ok(listed
             .into_iter()
             .flatten()
-            .map(|it| (it.topic, it.name))
+            .map(|subscriber| (subscriber.topic, subscriber.name))
             .collect())
     }
 }
@@ -71,7 +71,7 @@ pub(super) async fn inherit(
     topics: &[&str],
     siblings: &[Sibling],
 ) -> Result<(), Error> {
-    let listed = join_all(siblings.iter().map(|it| it.subscribers(setup))).await;
+    let listed = join_all(siblings.iter().map(|sibling| sibling.subscribers(setup))).await;
     let listed = listed.into_iter().collect::<Result<Vec<_>, _>>()?;
     // A sibling without any subscriber may be new too.
     let known = listed.into_iter().filter(|listed| !listed.is_empty());
@@ -105,6 +105,6 @@ pub(super) fn sample<T>(candidates: impl Iterator<Item = T>) -> Vec<T> {
     let all = Vec::from_iter(candidates);
     let picked = [0, all.len() / 2, all.len().saturating_sub(1)];
     let all = all.into_iter().enumerate();
-    all.filter_map(|(n, it)| picked.contains(&n).then_some(it))
+    all.filter_map(|(n, item)| picked.contains(&n).then_some(item))
         .collect()
 }

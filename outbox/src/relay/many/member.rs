@@ -273,10 +273,14 @@ impl Turns {
         let patience = (config.poll_interval * POLLS_FOR_OTHERS).min(config.store_timeout / 2);
         let databases = self.many.databases.lock();
         let others = databases.iter().filter_map(Weak::upgrade);
-        let others = others.filter(|it| !Arc::ptr_eq(it, &self.database));
-        sample(
-            others.filter_map(|it| Some(sibling(&it, it.sibling.lock().clone()?, Some(patience)))),
-        )
+        let others = others.filter(|other| !Arc::ptr_eq(other, &self.database));
+        sample(others.filter_map(|other| {
+            Some(sibling(
+                &other,
+                other.sibling.lock().clone()?,
+                Some(patience),
+            ))
+        }))
     }
 
     async fn serve(&mut self, mut woken: mpsc::UnboundedReceiver<Reason>, is_busy: &AtomicBool) {

@@ -95,7 +95,7 @@ impl<'m> Survey<'m> {
         let store = store::reach(many.setup.outbox.prepared(), &*pool)?;
         let database = Arc::new(Database::new(Arc::clone(&pool), config.outboxes_at_once));
         let mut databases = many.databases.lock();
-        databases.retain(|it| it.strong_count() > 0);
+        databases.retain(|database| database.strong_count() > 0);
         databases.push(Arc::downgrade(&database));
         Ok(Self {
             many,
@@ -205,13 +205,15 @@ impl<'m> Survey<'m> {
         settled.retain(|table| !self.is_late || self.members.contains_key(*table));
         *self.database.sibling.lock() = settled.first().copied().cloned();
         for tables in &entries {
-            let of_entry = BTreeSet::from_iter(tables.iter().filter(|it| settled.contains(it)));
+            let of_entry =
+                BTreeSet::from_iter(tables.iter().filter(|table| settled.contains(table)));
             for table in tables {
                 if !self.members.contains_key(table) {
                     // The schemas with the same prefix are the best guide.
-                    let has_others = of_entry.iter().any(|it| *it != table);
+                    let has_others = of_entry.iter().any(|other| *other != table);
                     let candidates = if has_others { &of_entry } else { &settled };
-                    let siblings = sample(candidates.iter().copied().filter(|it| *it != table));
+                    let siblings =
+                        sample(candidates.iter().copied().filter(|other| *other != table));
                     let arrival = Arrival {
                         is_late: self.is_late,
                         siblings: siblings.into_iter().cloned().collect(),

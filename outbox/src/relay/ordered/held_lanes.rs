@@ -95,7 +95,10 @@ impl<'r> HeldLanes<'r> {
     async fn shared_topics(&mut self) -> Result<HashSet<String>, Error> {
         let listed = with_session!(self.connection, "listing subscribers", |session| session
             .subscribers())?;
-        Ok(listed.into_iter().map(|it| it.topic).collect())
+        Ok(listed
+            .into_iter()
+            .map(|subscriber| subscriber.topic)
+            .collect())
     }
 
     /// Reports the failure of a topic's statement. Returns the error if the whole task has to recover from it.

@@ -32,7 +32,9 @@ pub(super) async fn count_remaining(run: &RunContext, tallies: &Tallies) {
         Ok(stats) => stats.routes,
         Err(error) => return tracing::warn!("the drain may leave due messages: {error}"),
     };
-    routes.retain(|route| !route.paused && setup.served.iter().any(|it| it.name == route.topic));
+    routes.retain(|route| {
+        !route.paused && setup.served.iter().any(|served| served.name == route.topic)
+    });
     let remaining = routes.iter().map(|route| route.due).sum();
     if remaining > 0 {
         tracing::warn!(remaining, "the drain leaves due messages");

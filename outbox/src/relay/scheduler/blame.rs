@@ -96,7 +96,9 @@ impl Blame {
 
     /// Whether the message must be sent in a call of its own, so that a further failure can be attributed to it.
     pub(super) fn goes_alone(&self, message: Uuid) -> bool {
-        self.of.get(&message).is_some_and(|it| it.is_ambiguous)
+        self.of
+            .get(&message)
+            .is_some_and(|record| record.is_ambiguous)
     }
 
     pub(super) fn succeeded(&mut self, message: Uuid, now: Instant) {
@@ -131,7 +133,7 @@ impl Blame {
         if let Some((_, at)) = self
             .last_failed
             .as_mut()
-            .filter(|it| it.0 == attempt.message)
+            .filter(|last| last.0 == attempt.message)
         {
             *at = now;
         }
@@ -205,7 +207,8 @@ impl Blame {
     fn sweep(&mut self, now: Instant) {
         if self.swept_at.is_none_or(|at| now >= at + SWEEP_INTERVAL) {
             self.swept_at = Some(now);
-            self.of.retain(|_, it| now < it.last_failure + FORGET_AFTER);
+            self.of
+                .retain(|_, record| now < record.last_failure + FORGET_AFTER);
         }
     }
 }
@@ -245,72 +248,72 @@ mod tests {
 
     #[test]
     fn blame_needs_steady_successes_and_is_suspended_while_others_fail() {
-        let mut it = Clocked::new();
+        let mut blame = Clocked::new();
         for second in 0..17 {
-            assert_eq!(it.fails(second, ALONE), Finding::Doubtful(1));
+            assert_eq!(blame.fails(second, ALONE), Finding::Doubtful(1));
             assert_eq!(
-                it.fails(second, ALONE),
+                blame.fails(second, ALONE),
                 Finding::Doubtful(2),
                 "no new evidence"
             );
-            it.succeeds(second);
+            blame.succeeds(second);
         }
-        assert_eq!(it.fails(20, ALONE), Finding::Blamed);
+        assert_eq!(blame.fails(20, ALONE), Finding::Blamed);
 
         let stored = Answer::Ambiguous {
             was_alone: true,
             was_blamed: true,
         };
-        it.0.failed(Attempt {
+        blame.0.failed(Attempt {
             message: Uuid::new_v4(),
-            ended: it.1,
+            ended: blame.1,
             answer: ALONE,
         });
-        assert_ne!(it.fails(21, stored), Finding::Blamed);
+        assert_ne!(blame.fails(21, stored), Finding::Blamed);
         assert_eq!(
-            it.fails(301, stored),
+            blame.fails(301, stored),
             Finding::Blamed,
             "the other message is gone"
         );
-        it.succeeds(302);
-        assert_eq!(it.fails(303, stored), Finding::Blamed);
+        blame.succeeds(302);
+        assert_eq!(blame.fails(303, stored), Finding::Blamed);
     }
 
     #[test]
     fn an_unavailable_dependency_never_blames_a_message() {
-        let mut it = Clocked::new();
-        assert_eq!(it.fails(1, UNAVAILABLE), Finding::Outage);
-        assert_eq!(it.fails(2, UNAVAILABLE), Finding::Outage);
-        it.succeeds(4);
-        assert_eq!(it.fails(5, UNAVAILABLE), Finding::Doubtful(3));
-        assert_eq!(it.fails(6, ALONE), Finding::Doubtful(4));
+        let mut blame = Clocked::new();
+        assert_eq!(blame.fails(1, UNAVAILABLE), Finding::Outage);
+        assert_eq!(blame.fails(2, UNAVAILABLE), Finding::Outage);
+        blame.succeeds(4);
+        assert_eq!(blame.fails(5, UNAVAILABLE), Finding::Doubtful(3));
+        assert_eq!(blame.fails(6, ALONE), Finding::Doubtful(4));
     }
 
     #[test]
     fn a_first_failure_starts_no_outage_while_only_some_messages_fail() {
-        let mut it = Clocked::new();
-        let start = it.1;
+        let mut blame = Clocked::new();
+        let start = blame.1;
         let another = |second| Attempt {
             message: Uuid::new_v4(),
             ended: start + Duration::from_secs(second),
             answer: UNAVAILABLE,
         };
-        it.fails(1, UNAVAILABLE);
-        it.succeeds(3);
-        assert_eq!(it.0.failed(another(4)), Finding::Outage);
-        it.fails(5, UNAVAILABLE);
-        assert_eq!(it.0.failed(another(6)), Finding::Doubtful(1));
-        it.0.forget(Uuid::nil());
-        assert_eq!(it.0.failed(another(7)), Finding::Outage);
+        blame.fails(1, UNAVAILABLE);
+        blame.succeeds(3);
+        assert_eq!(blame.0.failed(another(4)), Finding::Outage);
+        blame.fails(5, UNAVAILABLE);
+        assert_eq!(blame.0.failed(another(6)), Finding::Doubtful(1));
+        blame.0.forget(Uuid::nil());
+        assert_eq!(blame.0.failed(another(7)), Finding::Outage);
     }
 
     #[test]
     fn a_message_that_stops_failing_is_forgotten() {
-        let mut it = Clocked::new();
-        it.fails(1, ALONE);
-        it.succeeds(600);
-        assert!(!it.0.is_empty());
-        it.succeeds(701);
-        assert!(it.0.is_empty());
+        let mut blame = Clocked::new();
+        blame.fails(1, ALONE);
+        blame.succeeds(600);
+        assert!(!blame.0.is_empty());
+        blame.succeeds(701);
+        assert!(blame.0.is_empty());
     }
 }

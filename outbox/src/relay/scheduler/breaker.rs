@@ -186,7 +186,7 @@ impl State {
 
     fn refusal(&mut self, target: Target) -> String {
         let mut answers = self.answers(target).into_iter();
-        let cause = answers.find_map(|it| it.cause.as_deref());
+        let cause = answers.find_map(|answers| answers.cause.as_deref());
         let cause = cause.unwrap_or("a call timed out");
         format!("not sent, because the destination does not answer: {cause}")
     }

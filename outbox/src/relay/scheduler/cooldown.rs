@@ -57,7 +57,9 @@ impl Cooldown {
         has_listener: bool,
         watches_file: bool,
     ) -> Self {
-        let max_delay = config.max_delay.map(|it| it.min(config.poll_interval));
+        let max_delay = config
+            .max_delay
+            .map(|delay| delay.min(config.poll_interval));
         let is_woken = has_listener || watches_file;
         Self {
             length,
@@ -162,7 +164,7 @@ mod tests {
         let now = Instant::now();
         let notified = [true, true, false, true, true, true];
         assert_eq!(
-            notified.map(|it| after_claim(&mut cooldown, now, it).is_some()),
+            notified.map(|is_notified| after_claim(&mut cooldown, now, is_notified).is_some()),
             [false, false, true, true, true, false]
         );
     }

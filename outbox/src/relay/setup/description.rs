@@ -33,7 +33,9 @@ impl Setup {
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         let mut endpoints = BTreeSet::new();
         for served in &self.served {
-            let name = served.target().map_or(served.handler, |it| it.sink.1);
+            let name = served
+                .target()
+                .map_or(served.handler, |target| target.sink.1);
             endpoints.insert(Endpoint {
                 topic: served.topic.to_owned(),
                 role: match served.work {

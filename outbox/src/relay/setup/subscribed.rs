@@ -139,13 +139,19 @@ impl Subscribed {
 
     /// The names under which the relay's handlers subscribe to this topic.
     pub(crate) fn names_for(&self, topic: &str) -> impl Iterator<Item = &'static str> {
-        let handlers = self.handlers.iter().filter(move |it| it.topic == topic);
+        let handlers = self
+            .handlers
+            .iter()
+            .filter(move |handler| handler.topic == topic);
         handlers.map(|handler| handler.name)
     }
 
     /// Whether these topics include all that [`shares`](Self::shares) was last given.
     pub(crate) fn are_all_shared(&self, topics: &[&str]) -> bool {
-        self.shared.borrow().iter().all(|it| topics.contains(it))
+        self.shared
+            .borrow()
+            .iter()
+            .all(|topic| topics.contains(topic))
     }
 
     /// Returns a receiver that is notified when the set of shared topics changes.
@@ -340,7 +346,9 @@ impl Subscribed {
         topics: &[&str],
     ) -> Result<(), Error> {
         let mut wanted: Vec<_> = self.handlers.iter().map(Handler::subscription).collect();
-        wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
+        wanted.retain(|subscription| {
+            subscription.name.is_empty() && topics.contains(&subscription.topic)
+        });
         add_subscribers(connection, &wanted).await
     }
 }

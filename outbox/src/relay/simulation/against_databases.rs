@@ -230,9 +230,9 @@ impl Script {
                 let keys = session.blocked_keys(&ORDERED).await?.into_iter();
                 format!(
                     "blocked {:?}",
-                    BTreeMap::from_iter(keys.map(|it| (
-                        (it.queue, it.key),
-                        (it.is_dead, it.is_dead || it.wait.is_zero())
+                    BTreeMap::from_iter(keys.map(|blocked| (
+                        (blocked.queue, blocked.key),
+                        (blocked.is_dead, blocked.is_dead || blocked.wait.is_zero())
                     )))
                 )
             }
@@ -265,7 +265,7 @@ impl Script {
                 let earlier = session.earlier(&[queue.owned()], &[text], now).await?.pop();
                 format!(
                     "earlier {:?}",
-                    earlier.map(|it| (it.is_dead, it.retry_in.is_zero()))
+                    earlier.map(|earlier| (earlier.is_dead, earlier.retry_in.is_zero()))
                 )
             }
             (_, Some(token)) => self.claim_in_order(queue, key, token).await?,
@@ -282,8 +282,8 @@ impl Script {
         let rows: Vec<_> = self
             .claims
             .iter()
-            .filter(|it| it.0 == queue)
-            .map(|it| it.2.id)
+            .filter(|claim| claim.0 == queue)
+            .map(|claim| claim.2.id)
             .collect();
         let limit = 1 + below(3) as u32;
         let all = 0..rows.len();
@@ -332,16 +332,18 @@ impl Script {
         let answer = format!(
             "claim {:?}",
             rows.iter()
-                .map(|it| (
-                    &it.row.payload,
-                    it.row.attempts,
-                    it.crashes(),
-                    it.row.last_failure()
+                .map(|claimed| (
+                    &claimed.row.payload,
+                    claimed.row.attempts,
+                    claimed.crashes(),
+                    claimed.row.last_failure()
                 ))
                 .collect::<Vec<_>>()
         );
-        self.claims
-            .extend(rows.into_iter().map(|it| (queue, it.token, it.row)));
+        self.claims.extend(
+            rows.into_iter()
+                .map(|claimed| (queue, claimed.token, claimed.row)),
+        );
         Ok(answer)
     }
 

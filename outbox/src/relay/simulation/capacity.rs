@@ -43,7 +43,7 @@ fn relays_keep_within_their_budget_in_bytes() {
     run_seeds(24, |seed| {
         RANDOM.set(Some(seed));
         let topics = [pick(&FEATURES), &[pick(&[PLAIN, ORDERED])]].concat();
-        let queues: usize = topics.iter().map(|it| it.subscribers.len()).sum();
+        let queues: usize = topics.iter().map(|topic| topic.subscribers.len()).sum();
         let mut fleet = fleet(&topics, 64, 0);
         for n in 0..500 {
             let is_large = n >= 250 && !one_in(8);
@@ -111,7 +111,7 @@ fn hanging_calls_leave_bytes_for_other_topics_and_lanes() {
         for _ in 0..50 {
             fleet.publish(ORDERED, "in another lane", Kind::Healthy, Duration::ZERO);
         }
-        fleet.within(millis(10_000), |it| it.table.lock().rows.len() == 100);
+        fleet.within(millis(10_000), |fleet| fleet.table.lock().rows.len() == 100);
     }
 }
 
@@ -148,7 +148,9 @@ fn a_backlog_that_fills_all_slots_does_not_starve_another_topic() {
             publish(&fleet, busy, 600, duration);
             fleet.wait(millis(2_000));
             publish(&fleet, other, 2, duration);
-            fleet.within(millis(8_000) + 25 * duration, |it| !has_rows(it, other));
+            fleet.within(millis(8_000) + 25 * duration, |fleet| {
+                !has_rows(fleet, other)
+            });
             assert!(has_rows(&fleet, busy));
         }
     }

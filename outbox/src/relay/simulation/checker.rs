@@ -176,7 +176,10 @@ impl Checker {
             let sequence = &self.sequences[&self.sequence_of(&copy)];
             let delay = call.at.since(sequence.advanced_at);
             self.delays.entry(copy.clone()).or_insert(delay);
-            let mut earlier = sequence.unsettled.iter().take_while(|it| **it < row.number);
+            let mut earlier = sequence
+                .unsettled
+                .iter()
+                .take_while(|number| **number < row.number);
             if earlier.any(|number| !self.delivered.contains(&(*number, copy.1.clone()))) {
                 broken.push("it overtakes an earlier message");
             }
@@ -189,7 +192,7 @@ impl Checker {
             .running
             .iter()
             .map(|n| &self.calls[*n])
-            .filter(|it| it.process == call.process);
+            .filter(|other| other.process == call.process);
         if others
             .clone()
             .any(|other| other.is_isolated || call.is_isolated)
@@ -204,11 +207,11 @@ impl Checker {
                 .calls
                 .iter()
                 .rev()
-                .filter(|it| it.process == call.process);
-            let recent = own.take_while(|it| call.at.since(it.at) < millis(1_000));
+                .filter(|other| other.process == call.process);
+            let recent = own.take_while(|other| call.at.since(other.at) < millis(1_000));
             // The rate allows a burst of a tenth.
-            if recent.filter(|it| it.topic == call.topic).count() >= 22
-                || others.filter(|it| it.topic == call.topic).count() >= 2
+            if recent.filter(|other| other.topic == call.topic).count() >= 22
+                || others.filter(|other| other.topic == call.topic).count() >= 2
             {
                 broken.push("it exceeds the handler's limits");
             }
@@ -265,6 +268,6 @@ impl Checker {
     pub(super) fn waiting(&self) -> impl Iterator<Item = (usize, DbTime)> {
         self.sequences
             .values()
-            .map(|it| (it.unsettled[0], it.advanced_at))
+            .map(|sequence| (sequence.unsettled[0], sequence.advanced_at))
     }
 }

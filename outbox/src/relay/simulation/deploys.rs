@@ -100,11 +100,11 @@ impl Fleet {
 
     /// Waits for the given call of a message, counted from 0, and stops the relay that makes it.
     fn stop_during(&mut self, message: usize, call: usize) {
-        self.within(millis(15_000), |it| {
-            it.checker.lock().callers(message).len() > call
+        self.within(millis(15_000), |fleet| {
+            fleet.checker.lock().callers(message).len() > call
         });
         let caller = self.checker.lock().callers(message)[call];
-        let process = self.processes.iter().find(|it| it.id == caller);
+        let process = self.processes.iter().find(|process| process.id == caller);
         process.expect("it runs").run.context.stop.cancel();
     }
 }
@@ -209,8 +209,9 @@ fn slow_shutdown(fleet: &mut Fleet) {
     } else {
         HANDOVER
     };
-    fleet.within(bound, |it| {
-        it.table
+    fleet.within(bound, |fleet| {
+        fleet
+            .table
             .lock()
             .rows
             .values()
@@ -262,7 +263,7 @@ fn drains(fleet: &mut Fleet) {
         } else {
             millis(10_000)
         };
-        fleet.within(bound, |it| it.processes.len() == serving);
+        fleet.within(bound, |fleet| fleet.processes.len() == serving);
     }
     // A drain does not wait for postponed messages.
     if fleet.kinds.contains(&POSTPONED) {
@@ -287,7 +288,7 @@ fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
         fleet.wait(millis(3_000));
         fleet.publish(ORDERED, &key, kind, Duration::ZERO);
     }
-    fleet.within(HANDOVER, |it| it.table.lock().rows.len() == 1);
+    fleet.within(HANDOVER, |fleet| fleet.table.lock().rows.len() == 1);
 }
 
 #[test]

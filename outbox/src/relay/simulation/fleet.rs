@@ -91,8 +91,8 @@ impl Fleet {
     pub(super) fn step(&mut self) {
         let from = self.now;
         self.now = from.plus(STEP);
-        self.processes.retain_mut(|it| {
-            it.step(from, self.now) && !self.checker.lock().crashed.contains(&it.id)
+        self.processes.retain_mut(|process| {
+            process.step(from, self.now) && !self.checker.lock().crashed.contains(&process.id)
         });
         let mut checker = self.checker.lock();
         let mut table = self.table.lock();
@@ -105,7 +105,7 @@ impl Fleet {
 
     pub(super) fn wait(&mut self, duration: Duration) {
         let end = self.now.plus(duration);
-        self.within(duration + STEP, |it| it.now >= end);
+        self.within(duration + STEP, |fleet| fleet.now >= end);
     }
 
     /// Advances until the condition holds, and panics if that takes longer than `bound`.

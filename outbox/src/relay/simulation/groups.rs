@@ -66,18 +66,18 @@ fn replicas_hold_whole_lanes(fleet: &mut Fleet) {
         drop(fleet.processes.remove(0))
     }
     fleet.events(&DOOR, "key", millis(15_000));
-    fleet.within(millis(60_000), |it| {
-        let table = it.table.lock();
+    fleet.within(millis(60_000), |fleet| {
+        let table = fleet.table.lock();
         let holds = |relay, lane| {
             DOOR.iter()
                 .all(|topic| table.holds(relay, Queue::published(topic.name), lane, None))
         };
-        let lanes = it.processes.iter().map(|process| {
+        let lanes = fleet.processes.iter().map(|process| {
             (0..LANES)
                 .filter(|lane| holds(process.run.context.id, *lane))
                 .count()
         });
-        lanes.clone().sum::<usize>() == LANES && lanes.min() == Some(LANES / it.processes.len())
+        lanes.clone().sum::<usize>() == LANES && lanes.min() == Some(LANES / fleet.processes.len())
     });
 }
 
@@ -107,8 +107,9 @@ fn paused_variant(fleet: &mut Fleet) {
     fleet.table.lock().paused.insert(DOOR[0].name);
     fleet.events(&DOOR, "key", millis(4_000));
     fleet.events(&DOOR[1..], "free", millis(4_000));
-    fleet.within(millis(15_000), |it| {
-        it.table
+    fleet.within(millis(15_000), |fleet| {
+        fleet
+            .table
             .lock()
             .rows
             .values()

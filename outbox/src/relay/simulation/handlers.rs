@@ -142,12 +142,16 @@ fn a_key_that_is_bad_everywhere_uses_its_attempts_and_delays_its_lane_briefly() 
             );
             for topic in [PLAIN, ORDERED] {
                 let good = fleet.publish(topic, &neighbour, Kind::Healthy, Duration::ZERO);
-                fleet.within(millis(if topic == PLAIN { 2_500 } else { 4_000 }), |it| {
-                    it.checker
-                        .lock()
-                        .waiting()
-                        .all(|(number, _)| number != good)
-                });
+                fleet.within(
+                    millis(if topic == PLAIN { 2_500 } else { 4_000 }),
+                    |fleet| {
+                        fleet
+                            .checker
+                            .lock()
+                            .waiting()
+                            .all(|(number, _)| number != good)
+                    },
+                );
             }
         }
         assert_eq!(

@@ -46,7 +46,9 @@ fn the_polls_end_once_the_published_rows_are_claimed() {
     for topic in [PLAIN, ORDERED] {
         let operations = operations_per_publish(topic, |fleet| {
             let message = fleet.publish(topic, "key", Kind::Healthy, Duration::ZERO);
-            fleet.within(STEP, |it| !it.checker.lock().callers(message).is_empty());
+            fleet.within(STEP, |fleet| {
+                !fleet.checker.lock().callers(message).is_empty()
+            });
         });
         // A claim and a settle. A publish that coincides with the regular poll may add a probe.
         assert!(operations < 3.0, "{}: {operations}", topic.name);

@@ -314,7 +314,7 @@ fn a_key_leaves_the_one_replica_on_which_it_still_fails_after_its_tenth_attempt(
             ["a", "b", "c"].map(|key| fleet.publish(ORDERED, key, Kind::Bad, Duration::ZERO));
         while keys
             .iter()
-            .any(|it| fleet.checker.lock().callers(*it).len() < 10)
+            .any(|message| fleet.checker.lock().callers(*message).len() < 10)
         {
             trickle(&mut fleet, millis(1_000), Kind::NeedsNoWork);
         }

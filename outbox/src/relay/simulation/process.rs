@@ -220,7 +220,7 @@ impl Process {
                 }
                 let ended = tokio::time::timeout_at(local(to), &mut self.task).await;
                 ended
-                    .map(|it| it.expect("no panic").expect("no error"))
+                    .map(|joined| joined.expect("no panic").expect("no error"))
                     .is_err()
             })
     }

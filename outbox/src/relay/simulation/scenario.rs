@@ -61,18 +61,21 @@ struct Scenario {
 
 /// Panics if a guarantee is broken. Returns all calls.
 pub(super) fn run(seed: u64) -> Vec<Call> {
-    let mut it = Scenario::new(seed);
-    it.random_faults();
-    it.recover();
-    it.lasting_fault();
-    let since = it.now;
-    while it.checker.lock().waiting().next().is_some() {
-        it.step();
-        it.check_progress(since, RECOVERY, |_| false);
+    let mut scenario = Scenario::new(seed);
+    scenario.random_faults();
+    scenario.recover();
+    scenario.lasting_fault();
+    let since = scenario.now;
+    while scenario.checker.lock().waiting().next().is_some() {
+        scenario.step();
+        scenario.check_progress(since, RECOVERY, |_| false);
     }
-    assert!(it.table.lock().rows.is_empty(), "seed {seed} leaves rows");
-    it.processes.clear();
-    std::mem::take(&mut it.checker.lock().calls)
+    assert!(
+        scenario.table.lock().rows.is_empty(),
+        "seed {seed} leaves rows"
+    );
+    scenario.processes.clear();
+    std::mem::take(&mut scenario.checker.lock().calls)
 }
 
 impl Scenario {
@@ -87,7 +90,7 @@ impl Scenario {
             skew: STEP,
             ..Table::default()
         };
-        let mut it = Self {
+        let mut scenario = Self {
             seed,
             settings,
             backlog: pick(&[None, None, Some(ORDERED), Some(PLAIN)]),
@@ -99,9 +102,9 @@ impl Scenario {
             temporary: Vec::new(),
             disrupted: BTreeMap::new(),
         };
-        it.checker.lock().concurrency = it.settings.concurrency;
-        it.processes = (0..pick(&[1, 2, 3])).map(|_| it.start()).collect();
-        it
+        scenario.checker.lock().concurrency = scenario.settings.concurrency;
+        scenario.processes = (0..pick(&[1, 2, 3])).map(|_| scenario.start()).collect();
+        scenario
     }
 
     fn start(&mut self) -> Process {
@@ -242,9 +245,11 @@ impl Scenario {
             self.publish(ORDERED, Some(VICTIM), Kind::Healthy, millis(300));
         }
         let lane = |key: &str| LaneKey::of(Some(key)).lane();
-        let is_affected = |it: &Message| {
-            it.key == VICTIM
-                || (kind != Kind::Hangs && it.topic == ORDERED && lane(&it.key) == lane(VICTIM))
+        let is_affected = |message: &Message| {
+            message.key == VICTIM
+                || (kind != Kind::Hangs
+                    && message.topic == ORDERED
+                    && lane(&message.key) == lane(VICTIM))
         };
         let neighbour = (0..)
             .map(|n| format!("neighbour-{n}"))

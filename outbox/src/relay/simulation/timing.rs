@@ -56,8 +56,8 @@ fn a_commit_is_noticed_within_the_poll_interval() {
         for topic in [PLAIN, ORDERED] {
             fleet.publish(topic, "key", Kind::Healthy, Duration::ZERO);
         }
-        fleet.within(fleet.settings.poll_interval + STEP, |it| {
-            it.checker.lock().calls.len() == 2
+        fleet.within(fleet.settings.poll_interval + STEP, |fleet| {
+            fleet.checker.lock().calls.len() == 2
         });
     }
 }
@@ -122,11 +122,11 @@ fn a_message_waits_at_most_two_seconds_for_frozen_relays() {
     let mut fleet = listening_relays();
     fleet.processes[1..]
         .iter_mut()
-        .for_each(|it| it.is_frozen = true);
+        .for_each(|process| process.is_frozen = true);
     for _ in 0..20 {
         let message = fleet.publish(PLAIN, "", Kind::Healthy, Duration::ZERO);
-        fleet.within(millis(2_000), |it| {
-            !it.checker.lock().callers(message).is_empty()
+        fleet.within(millis(2_000), |fleet| {
+            !fleet.checker.lock().callers(message).is_empty()
         });
         fleet.wait(millis(below(1_500)));
     }
@@ -152,7 +152,7 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
         let short = millis(2_000 + below(4_000));
         fleet.publish(ORDERED, "short", Kind::Healthy, short);
         fleet.publish(ORDERED, "long", Kind::Healthy, millis(20_000));
-        fleet.within(millis(5_000), |it| it.checker.lock().calls.len() == 2);
+        fleet.within(millis(5_000), |fleet| fleet.checker.lock().calls.len() == 2);
         fleet.start();
         fleet.processes[0].run.context.stop.cancel();
         fleet.wait(short - 3 * STEP);
@@ -160,8 +160,8 @@ fn a_lane_released_while_the_listener_connects_is_acquired_without_a_poll() {
 
         fleet.processes[1].is_frozen = true;
         fleet.table.lock().notifications.push(Notification::Lost);
-        fleet.within(millis(1_000), |it| !holds(it, 0));
+        fleet.within(millis(1_000), |fleet| !holds(fleet, 0));
         fleet.processes[1].is_frozen = false;
-        fleet.within(3 * STEP, |it| holds(it, 1));
+        fleet.within(3 * STEP, |fleet| holds(fleet, 1));
     }
 }

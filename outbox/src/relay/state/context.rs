@@ -126,7 +126,7 @@ impl RunContext {
         self.setup
             .served
             .iter()
-            .any(|it| it.availability.is_unavailable())
+            .any(|served| served.availability.is_unavailable())
     }
 
     /// Notes whether a recorded outcome leaves the message for a later run. The statistics cannot tell, because a postponed message looks

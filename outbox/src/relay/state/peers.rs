@@ -170,7 +170,7 @@ impl Peers {
             relay
                 .reports
                 .iter()
-                .any(|it| it.part == Participation::Stopping)
+                .any(|report| report.part == Participation::Stopping)
         };
         relays.retain(|relay| {
             relay.id != self.run.id && relay.seen < ALIVE / 2 && !is_stopping(relay)
@@ -220,18 +220,19 @@ impl Peers {
                     let find = |route: &usize| {
                         of_relay
                             .iter()
-                            .find(|it| it.1 == served[*route].route.variant)
+                            .find(|(_, variant, _)| *variant == served[*route].route.variant)
                     };
                     let &(relay, _, report) = if own.retry.is_ordered {
                         of_relay.first()?
                     } else {
-                        find(&routes[0]).filter(|_| routes.iter().all(|it| find(it).is_some()))?
+                        find(&routes[0])
+                            .filter(|_| routes.iter().all(|route| find(route).is_some()))?
                     };
                     let is_ordered = relay
                         .ordered
                         .iter()
                         .any(|queue| queue.borrowed() == own.route.queue);
-                    let versions = of_relay.iter().map(|it| it.1.number());
+                    let versions = of_relay.iter().map(|(_, variant, _)| variant.number());
                     let time = |ms| {
                         view.read_at
                             .checked_sub(relay.seen + Duration::from_millis(ms))
@@ -247,13 +248,18 @@ impl Peers {
             step_back.lock().set_peers(peers.collect::<Vec<_>>());
         }
         let place = |route: usize| {
-            let others = entries(route).iter().filter(|it| {
-                it.1 == served[route].route.variant && it.2.part == Participation::TakingShifts
+            let others = entries(route).iter().filter(|(_, variant, report)| {
+                *variant == served[route].route.variant
+                    && report.part == Participation::TakingShifts
             });
             let takes_shifts = self.report_on(route).part == Participation::TakingShifts;
             Place {
-                position: takes_shifts
-                    .then(|| others.clone().filter(|it| it.0.id < self.run.id).count()),
+                position: takes_shifts.then(|| {
+                    others
+                        .clone()
+                        .filter(|(relay, ..)| relay.id < self.run.id)
+                        .count()
+                }),
                 others: others.count(),
             }
         };

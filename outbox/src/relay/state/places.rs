@@ -86,7 +86,7 @@ impl Places {
         let rows = state.keys.entry(key).or_default();
         let is_late = rows
             .iter()
-            .any(|it| it.topic == topic && it.position > position);
+            .any(|row| row.topic == topic && row.position > position);
         rows.push(Entry {
             claimed_at,
             topic,
@@ -108,8 +108,8 @@ impl Places {
     pub(crate) fn advancing(&self) -> HashSet<Uuid> {
         let state = self.0.lock();
         let rows = state.keys.values().flatten();
-        rows.filter(|it| !it.is_late)
-            .map(|it| it.position.2)
+        rows.filter(|row| !row.is_late)
+            .map(|row| row.position.2)
             .collect()
     }
 }
@@ -137,12 +137,12 @@ impl Place {
                 let Some(rows) = keys.get_mut(&self.key).filter(|_| is_proven) else {
                     return false;
                 };
-                let own = rows.partition_point(|it| it.claimed_at < self.claimed_at);
+                let own = rows.partition_point(|row| row.claimed_at < self.claimed_at);
                 let topic = rows[own].topic;
                 let position = rows[own].position;
                 match rows[..own]
                     .iter_mut()
-                    .rfind(|it| it.topic != topic && it.position < position)
+                    .rfind(|row| row.topic != topic && row.position < position)
                 {
                     None => return true,
                     Some(earlier) if earlier.is_late => return false,
@@ -172,11 +172,11 @@ impl Drop for Place {
             state.failed_at[self.class()] = state.clock;
         }
         if let Some(rows) = state.keys.get_mut(&self.key) {
-            let own = rows.partition_point(|it| it.claimed_at < self.claimed_at);
+            let own = rows.partition_point(|row| row.claimed_at < self.claimed_at);
             rows.remove(own)
                 .waiters
                 .iter()
-                .for_each(|it| it.notify_one());
+                .for_each(|waiter| waiter.notify_one());
             if rows.is_empty() {
                 state.keys.remove(&self.key);
             }

@@ -46,7 +46,9 @@ pub(super) async fn warn_if_due(
         session, ages, own
     ));
     match found {
-        Ok(found) => found.iter().for_each(|it| it.warn(&setup.command())),
+        Ok(found) => found
+            .iter()
+            .for_each(|overdue| overdue.warn(&setup.command())),
         Err(error) => tracing::debug!("{error}"),
     }
 }

@@ -77,7 +77,7 @@ impl Reviewer<'_> {
         } else if peers
             .workloads
             .iter()
-            .any(|it| it.step_back.lock().watches_peers(Instant::now()))
+            .any(|workload| workload.step_back.lock().watches_peers(Instant::now()))
         {
             REVIEW_INTERVAL
         } else if is_listening && !self.run.setup.routes.is_empty() {
@@ -120,7 +120,7 @@ impl Reviewer<'_> {
             }
         }
         let reported = self.peers.reported.lock().clone();
-        let essence = |it: RouteReport| (it.part, it.failing);
+        let essence = |report: RouteReport| (report.part, report.failing);
         let current = self
             .run
             .setup

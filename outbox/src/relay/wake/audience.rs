@@ -51,11 +51,13 @@ impl<'r> Audience<'r> {
 
     /// Whether the announcement may be for one of the relay's unordered routes.
     pub(super) fn has_route_for(&self, announced: Option<Announcement>) -> bool {
-        announced.is_none_or(|it| it.lane == 0 && self.readers.contains_key(&it.topic))
+        announced.is_none_or(|announcement| {
+            announcement.lane == 0 && self.readers.contains_key(&announcement.topic)
+        })
     }
 
     pub(super) fn may_read(&self, announced: Option<Announcement>) -> bool {
-        announced.is_none_or(|it| self.readers.contains_key(&it.topic))
+        announced.is_none_or(|announcement| self.readers.contains_key(&announcement.topic))
     }
 
     /// Makes the tasks poll for messages that this process has published.
@@ -120,7 +122,7 @@ impl<'r> Audience<'r> {
         let answers = self
             .peers
             .shifts()
-            .answers(Some(index).filter(|it| *it < self.setup.routes().len()));
+            .answers(Some(index).filter(|index| *index < self.setup.routes().len()));
         if has_copies && !announced.is_copy {
             if answers {
                 wake.fan_out.announce([index]);

@@ -233,7 +233,7 @@ impl ListenerTask<'_> {
             match next {
                 Notification::Published(announced) => {
                     // A fan-out notifies as soon as notifications are on again, which the leader would take for lasting load.
-                    if !announced.is_some_and(|it| it.is_copy) {
+                    if !announced.is_some_and(|announcement| announcement.is_copy) {
                         received.add();
                     }
                     self.audience.tell(announced);

@@ -62,7 +62,9 @@ impl<DB: Networked> Connector<DB> {
         let pool = pool
             .max_lifetime(LIFETIME)
             .before_acquire(move |connection, about| {
-                let is_current = !users.as_ref().is_some_and(|it| it.has_new_user(about.age));
+                let is_current = !users
+                    .as_ref()
+                    .is_some_and(|users| users.has_new_user(about.age));
                 Box::pin(async move {
                     Ok(is_current
                         && (about.idle_for < IDLE

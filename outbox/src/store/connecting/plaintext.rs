@@ -40,5 +40,5 @@ fn is_local(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost")
         || host.starts_with('/')
-        || address.is_ok_and(|it| it.is_loopback())
+        || address.is_ok_and(|address| address.is_loopback())
 }

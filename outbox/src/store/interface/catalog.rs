@@ -40,10 +40,10 @@ pub(crate) trait Catalog: Send + Sync {
     async fn tables(&self) -> Result<Vec<(String, bool)>, Error> {
         let asked = Privilege::on_each_table();
         let role = self.current_role(&asked).await?;
-        let tables = asked.iter().map(|it| {
-            let is_missing = !role.held.contains(it) && !role.lacking.contains(it);
+        let tables = asked.iter().map(|privilege| {
+            let is_missing = !role.held.contains(privilege) && !role.lacking.contains(privilege);
             (
-                self.table_name(it.table).replace(['"', '`'], ""),
+                self.table_name(privilege.table).replace(['"', '`'], ""),
                 is_missing,
             )
         });
@@ -93,7 +93,7 @@ pub(crate) trait Catalog: Send + Sync {
             a.column.and(b.column).is_some() && a.on_table() == b.on_table()
         };
         for list in privileges.chunk_by(is_same_list) {
-            let columns = list.iter().filter_map(|it| it.column);
+            let columns = list.iter().filter_map(|privilege| privilege.column);
             let columns = Vec::from_iter(columns.map(|name| format!("{quote}{name}{quote}")));
             let action = if columns.is_empty() {
                 list[0].action.to_owned()
@@ -169,9 +169,10 @@ impl Restriction {
         all: &[Self],
         matches: impl Fn(&Self) -> bool,
     ) -> (Vec<Privilege>, Vec<String>) {
-        let matching = all.iter().filter(|it| matches(it));
-        let (privileges, mut policies): (Vec<_>, Vec<_>) =
-            matching.map(|it| (it.privilege, it.policy.clone())).unzip();
+        let matching = all.iter().filter(|restriction| matches(restriction));
+        let (privileges, mut policies): (Vec<_>, Vec<_>) = matching
+            .map(|restriction| (restriction.privilege, restriction.policy.clone()))
+            .unzip();
         policies.sort();
         policies.dedup();
         (privileges, policies)

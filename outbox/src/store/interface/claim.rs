@@ -215,7 +215,7 @@ impl Probe {
                 .collect(),
             withheld: self
                 .withheld
-                .extract_if(.., |it| it.route >= first)
+                .extract_if(.., |withheld| withheld.route >= first)
                 .collect(),
             ..Self::default()
         }

@@ -235,7 +235,7 @@ pub(crate) struct KeptLane {
 
 impl KeptLane {
     pub(in crate::store) fn ids(lanes: &[Self]) -> Vec<LaneId<'static>> {
-        lanes.iter().map(|it| (it.queue, it.lane)).collect()
+        lanes.iter().map(|held| (held.queue, held.lane)).collect()
     }
 }
 

@@ -47,20 +47,20 @@ impl Table {
                 );
                 seen.extend(rows.into_iter().map(|row| (n, lane, row)));
             }
-            seen.sort_by_key(|it| it.2.position());
+            seen.sort_by_key(|(_, _, row)| row.position());
             seen.truncate(limit as usize);
             let unreadable = seen
                 .iter()
                 .filter(|(n, _, row)| !members[*n].versions.contains(&row.version.cast_signed()));
-            result.unreadable.extend(unreadable.map(|it| it.0));
+            result.unreadable.extend(unreadable.map(|(n, ..)| *n));
             result.has_more[lane] = seen.len() == limit as usize || !ends.is_empty();
             result.is_whole[lane] = merged.iter().all(|n| holds(*n, lane));
             taken.extend(
                 seen.into_iter()
-                    .filter(|it| ends.iter().all(|end| it.2.position() <= *end)),
+                    .filter(|(_, _, row)| ends.iter().all(|end| row.position() <= *end)),
             );
         }
-        taken.sort_by_key(|it| it.2.position());
+        taken.sort_by_key(|(_, _, row)| row.position());
         let mut left = BytesLeft(claim.bytes);
         let mut cells = Vec::new();
         for (rank, (n, lane, row)) in taken.into_iter().enumerate() {
@@ -89,7 +89,7 @@ impl Table {
             let lane = self.lane(member.queue, number);
             lane.in_flight = member.in_flight[number].clone();
             lane.leased_until = until;
-            lane.in_flight.extend(cell.iter().map(|it| it.1));
+            lane.in_flight.extend(cell.iter().map(|(_, id)| *id));
         }
         let recorded = self.topics.iter();
         let recorded = recorded.filter(|(_, row)| row.group.as_deref() == Some(claim.group));

@@ -273,9 +273,9 @@ impl Lanes for Connected {
     ) -> Result<Vec<usize>, sqlx::Error> {
         self.run(|table| {
             let mut kept = Vec::new();
-            for (n, it) in lanes.iter().enumerate() {
-                if table.holds(relay, it.queue, it.lane, it.token) {
-                    table.lane(it.queue, it.lane).held_until = table.now.plus(hold);
+            for (n, held) in lanes.iter().enumerate() {
+                if table.holds(relay, held.queue, held.lane, held.token) {
+                    table.lane(held.queue, held.lane).held_until = table.now.plus(hold);
                     kept.push(n);
                 }
             }

@@ -137,7 +137,10 @@ impl Store for MemoryStore {
     }
 
     fn published(&self) -> Option<broadcast::Receiver<Written>> {
-        self.table().publisher.as_ref().map(|it| it.subscribe())
+        self.table()
+            .publisher
+            .as_ref()
+            .map(|publisher| publisher.subscribe())
     }
 
     fn watch_interval(&self) -> Option<Duration> {

@@ -253,8 +253,12 @@ impl Session for Connected {
         wanted: &[Subscription<'_>],
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
         self.run(|table| {
-            let named = wanted.iter().filter(|it| !it.name.is_empty());
-            let queues = named.map(|it| Queue::of_subscriber(it.topic, it.name).owned());
+            let named = wanted
+                .iter()
+                .filter(|subscription| !subscription.name.is_empty());
+            let queues = named.map(|subscription| {
+                Queue::of_subscriber(subscription.topic, subscription.name).owned()
+            });
             queues
                 .filter(|queue| table.subscribers.insert(queue.clone()))
                 .collect()

@@ -310,7 +310,11 @@ impl Table {
 
     /// Whether the queue's rows have to be fanned out.
     pub(super) fn has_subscribers(&self, queue: Queue<&str>) -> bool {
-        queue.is_published() && self.subscribers.iter().any(|it| it.topic == queue.topic)
+        queue.is_published()
+            && self
+                .subscribers
+                .iter()
+                .any(|subscriber| subscriber.topic == queue.topic)
     }
 
     pub(super) fn claimable(&self, claim: &Claim) -> Vec<Uuid> {
@@ -390,7 +394,7 @@ impl Table {
     pub(super) fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, Locked> {
         if batch
             .iter()
-            .any(|it| self.held(it.lease).is_some_and(|row| row.is_locked))
+            .any(|settlement| self.held(settlement.lease).is_some_and(|row| row.is_locked))
         {
             return Err(Locked);
         }
@@ -476,7 +480,7 @@ impl Table {
                 .subscribers
                 .clone()
                 .into_iter()
-                .filter(|it| it.topic == original.queue.topic)
+                .filter(|queue| queue.topic == original.queue.topic)
             {
                 let id = self.new_id();
                 self.rows.insert(

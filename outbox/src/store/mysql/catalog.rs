@@ -138,7 +138,7 @@ async fn exposures(store: &Mysql) -> Result<Vec<Exposure>, sqlx::Error> {
     connection.back();
     let ours = Privilege::all().into_iter();
     let ours: Vec<_> = ours
-        .map(|it| it.table.replacen("outbox", table.name(), 1))
+        .map(|privilege| privilege.table.replacen("outbox", table.name(), 1))
         .collect();
     let or_all = |name: Option<String>| match name {
         Some(name) => format!("`{}`", name.replace('`', "``")),
@@ -192,7 +192,7 @@ async fn connection_limits(store: &Mysql) -> Result<Vec<ConnectionLimit>, sqlx::
             used: other_sessions_of_user(&sessions, row.try_get_unchecked(2)?)?,
         },
     ];
-    limits.retain(|it| it.limit > 0);
+    limits.retain(|limit| limit.limit > 0);
     Ok(limits)
 }
 

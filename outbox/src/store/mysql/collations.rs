@@ -25,8 +25,16 @@ pub(super) async fn altered(store: &Mysql) -> Result<Vec<AlteredTable>, sqlx::Er
     for (table, definition) in definitions() {
         let name = table.replacen("outbox", outbox.name(), 1);
         let ascii = Vec::from_iter(ascii_columns(definition));
-        let is_altered = |column: &&str| found.iter().any(|it| it.0 == name && it.1 == *column);
-        let columns: Vec<_> = ascii.iter().map(|it| it.0).filter(is_altered).collect();
+        let is_altered = |column: &&str| {
+            found
+                .iter()
+                .any(|altered| altered.0 == name && altered.1 == *column)
+        };
+        let columns: Vec<_> = ascii
+            .iter()
+            .map(|column| column.0)
+            .filter(is_altered)
+            .collect();
         if columns.is_empty() {
             continue;
         }
@@ -37,7 +45,10 @@ pub(super) async fn altered(store: &Mysql) -> Result<Vec<AlteredTable>, sqlx::Er
                 "ALTER TABLE {table} CONVERT TO CHARACTER SET utf8mb4 {BYTES};"
             ));
         }
-        let changes: Vec<_> = ascii.iter().map(|it| format!("MODIFY {}", it.1)).collect();
+        let changes: Vec<_> = ascii
+            .iter()
+            .map(|column| format!("MODIFY {}", column.1))
+            .collect();
         repair.push(format!("ALTER TABLE {table} {};", changes.join(", ")));
         altered.push(AlteredTable {
             table,

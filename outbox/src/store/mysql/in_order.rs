@@ -221,7 +221,9 @@ async fn select(
         room.insert((scan.number, scan.blocked_key), scan.limit.min(claim.limit));
     }
     let (probe, routes) = survey(outbox, &mut *tx, claim.queue, &parts, claim.cutoff).await?;
-    let is_unavailable = probe.unavailable_until.is_some_and(|it| it > probe.now);
+    let is_unavailable = probe
+        .unavailable_until
+        .is_some_and(|until| until > probe.now);
     let is_shared = purpose == Purpose::Claim && probe.has_subscribers;
     if is_shared || (claim.is_unprobed && (probe.is_paused || is_unavailable)) {
         return Ok(Vec::new());

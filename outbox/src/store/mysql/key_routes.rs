@@ -102,7 +102,7 @@ async fn scan(
     let mut rows = vec![0; queues.len()];
     for row in scan.bind(SCANNED_ROWS).fetch_all(connection).await? {
         let route = row.route(0)?;
-        let queue = queues.iter().position(|it| *it == queue_of(&route));
+        let queue = queues.iter().position(|queue| *queue == queue_of(&route));
         rows[queue.unwrap_or_default()] += row.rows(7)?;
         routes.push(route);
     }

@@ -17,7 +17,13 @@ pub(super) async fn missing(store: &Mysql, uses: Uses) -> Result<Option<MissingP
     let role = role.context("checking the relay's privileges")?;
     let lacking = role.lacking.iter();
     let missing: Vec<_> = lacking
-        .map(|it| format!("{} on {}", it.action, store.table_name(it.table)))
+        .map(|privilege| {
+            format!(
+                "{} on {}",
+                privilege.action,
+                store.table_name(privilege.table)
+            )
+        })
         .collect();
     Ok((!missing.is_empty()).then(|| MissingPrivileges {
         missing,

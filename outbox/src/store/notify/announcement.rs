@@ -45,7 +45,10 @@ impl Written {
                     announcement: Announcement::of(row),
                 }
             };
-            if all.iter().all(|it| it.announcement != written.announcement) {
+            if all
+                .iter()
+                .all(|other| other.announcement != written.announcement)
+            {
                 all.push(written);
             }
         }
@@ -84,7 +87,7 @@ impl Announcement {
     pub(in crate::store) fn payload(rows: &[&Envelope]) -> String {
         let mut announcements = rows.iter().map(|row| Self::of(row));
         match announcements.next().flatten() {
-            Some(first) if announcements.all(|it| it == Some(first)) => first.to_string(),
+            Some(first) if announcements.all(|other| other == Some(first)) => first.to_string(),
             _ => String::new(),
         }
     }

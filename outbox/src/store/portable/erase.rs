@@ -171,7 +171,7 @@ fn names(filter: &str, key: &str) -> bool {
     let continues = |one: Option<char>, next: Option<char>| {
         [one, next]
             .iter()
-            .all(|it| it.is_some_and(|it| it.is_ascii_alphanumeric()))
+            .all(|side| side.is_some_and(|character| character.is_ascii_alphanumeric()))
     };
     let mut texts = fields.values().filter_map(serde_json::Value::as_str);
     texts.any(|text| {

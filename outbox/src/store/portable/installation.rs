@@ -36,7 +36,7 @@ impl Admin {
         // Without the catalog, the advice is only less precise.
         let others = match self.outboxes().await {
             Ok(found) if found.has_own => return empty_history(table, found.dialect),
-            found => found.map(|it| it.others).unwrap_or_default(),
+            found => found.map(|found| found.others).unwrap_or_default(),
         };
         let missing =
             format!("the outbox's tables are missing: there is no outbox named `{table}`");
@@ -53,7 +53,7 @@ impl Admin {
 
     /// Returns the error for an empty history, if that is why a migration has found the tables' names taken.
     pub(crate) async fn empty_history_error(&self) -> Option<Error> {
-        let found = self.outboxes().await.ok().filter(|it| it.has_own)?;
+        let found = self.outboxes().await.ok().filter(|found| found.has_own)?;
         Some(empty_history(&self.outbox.settings().table, found.dialect))
     }
 
@@ -85,7 +85,7 @@ impl Admin {
             match history.strip_suffix("_history") {
                 Some(name)
                     if name == table.name()
-                        && table.schema().map_or(is_default, |it| it == schema) =>
+                        && table.schema().map_or(is_default, |own| own == schema) =>
                 {
                     found.has_own = true;
                 }
@@ -109,11 +109,11 @@ impl Admin {
         let parts = Result::<Vec<_>, _>::from_iter(rows.iter().map(|row| row.text(0)))?;
         let needed = match dialect {
             Dialect::Mysql => ["dedup".to_owned(), "route".to_owned()],
-            _ => ["dedup_keys", "waiting"].map(|it| format!("{}_{it}", table.name())),
+            _ => ["dedup_keys", "waiting"].map(|suffix| format!("{}_{suffix}", table.name())),
         };
         let missing: Vec<_> = needed
             .into_iter()
-            .filter(|it| !parts.contains(it))
+            .filter(|index| !parts.contains(index))
             .collect();
         // A role that cannot see the primary key cannot see any index.
         if missing.is_empty() || parts.is_empty() {
@@ -183,7 +183,10 @@ fn repair(table: &Table, dialect: Dialect, parts: &[String]) -> Vec<String> {
         table.render(r#" ON "outbox" "#, "main")
     };
     let mut repair = Vec::new();
-    for statement in statements(&install).iter().map(|it| on_one_line(it)) {
+    for statement in statements(&install)
+        .iter()
+        .map(|statement| on_one_line(statement))
+    {
         let head = statement.split_once(&on_messages).map(|(head, _)| head);
         match head
             .filter(|head| head.contains(" INDEX "))

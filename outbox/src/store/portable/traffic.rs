@@ -87,16 +87,16 @@ impl dyn Session + '_ {
         figures: &FiguresByQueue,
         counted_at: Option<DbTime>,
     ) -> Result<(), sqlx::Error> {
-        let rows = figures.iter().map(|(queue, it)| {
-            let delay = millis(it.delay);
-            let is_capped = u8::from(it.is_capped);
+        let rows = figures.iter().map(|(queue, figure)| {
+            let delay = millis(figure.delay);
+            let is_capped = u8::from(figure.is_capped);
             json!([
                 queue.topic,
                 queue.subscriber,
-                it.delivered,
-                it.failed,
+                figure.delivered,
+                figure.failed,
                 delay,
-                it.backlog,
+                figure.backlog,
                 is_capped
             ])
         });

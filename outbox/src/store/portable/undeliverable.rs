@@ -53,7 +53,10 @@ async fn find(db: &mut Executor<'_>, served: &[&str]) -> Result<Vec<Uuid>, sqlx:
     // MySQL's index also holds settled rows, and orders rows by state only within a route.
     let mut ids = Vec::new();
     // A valid topic has no character that would need escaping.
-    let valid = served.iter().copied().filter(|it| topic::check(it).is_ok());
+    let valid = served
+        .iter()
+        .copied()
+        .filter(|name| topic::check(name).is_ok());
     let valid = valid.take(SKIPPED).collect::<Vec<_>>().join("', '");
     let mut next = SQL.statement("first_topic").render(&db.outbox, db.dialect);
     while let Some(row) = db.run(next).await?.0.pop() {

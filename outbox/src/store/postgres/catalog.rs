@@ -64,19 +64,21 @@ impl Postgres {
     pub(super) fn bind_privileges(&self, query: Query, privileges: &[Privilege]) -> Query {
         let pairs = privileges
             .iter()
-            .map(|it| (self.table_name(it.table), it.action));
+            .map(|privilege| (self.table_name(privilege.table), privilege.action));
         let (tables, actions): (Vec<_>, Vec<_>) = pairs.unzip();
-        let columns = Vec::from_iter(privileges.iter().map(|it| it.column));
+        let columns = Vec::from_iter(privileges.iter().map(|privilege| privilege.column));
         query.bind(tables).bind(actions).bind(columns)
     }
 
     /// Whether the role's own grants are those that `outbox grants` prints.
     async fn has_printed_grants(&self, role: &str) -> Result<bool, sqlx::Error> {
-        let mut tables = Vec::from_iter(Privilege::all().iter().map(|it| it.table));
+        let mut tables = Vec::from_iter(Privilege::all().iter().map(|privilege| privilege.table));
         tables.dedup();
         let query = sqlx::query(block!("sql/catalog.sql", granted))
             .bind(self.schema_name().to_owned())
-            .bind(Vec::from_iter(tables.iter().map(|it| self.table_name(it))))
+            .bind(Vec::from_iter(
+                tables.iter().map(|table| self.table_name(table)),
+            ))
             .bind(role.to_owned());
         let rows = self.read(query).await?;
         let mut granted = Vec::new();

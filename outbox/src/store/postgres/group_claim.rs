@@ -42,9 +42,12 @@ impl Connected {
     ) -> Result<Option<GroupRows>, sqlx::Error> {
         let members = &claim.members;
         let lanes = &claim.lanes;
-        let lowest = lanes
-            .iter()
-            .map(|(lane, _)| members.iter().map(|it| it.watermarks[*lane]).min()?);
+        let lowest = lanes.iter().map(|(lane, _)| {
+            members
+                .iter()
+                .map(|member| member.watermarks[*lane])
+                .min()?
+        });
         let Some(watermarks) = lowest.collect() else {
             return Ok(None);
         };
@@ -105,7 +108,7 @@ impl Connected {
             claim
                 .members
                 .iter()
-                .map(|it| it.watermarks[*lane].unwrap_or(DbTime::NEVER))
+                .map(|member| member.watermarks[*lane].unwrap_or(DbTime::NEVER))
         });
         let query = query(
             &self.outbox,
@@ -190,11 +193,11 @@ fn query(outbox: &Prepared, sql: &Arc<str>, claim: &GroupClaim, watermarks: Vec<
     }
     super::query(outbox, sql)
         .bind(claim.group)
-        .bind(column(members, |it| it.queue.topic))
-        .bind(column(members, |it| it.held_by))
-        .bind(column(members, |it| i64::from(it.depth)))
-        .bind(column(members, |it| *it.versions.start()))
-        .bind(column(members, |it| *it.versions.end()))
+        .bind(column(members, |member| member.queue.topic))
+        .bind(column(members, |member| member.held_by))
+        .bind(column(members, |member| i64::from(member.depth)))
+        .bind(column(members, |member| *member.versions.start()))
+        .bind(column(members, |member| *member.versions.end()))
         .bind(column(lanes, |(lane, _)| stored(*lane)))
         .bind(column(lanes, |(_, limit)| i64::from(*limit)))
         .bind(watermarks)

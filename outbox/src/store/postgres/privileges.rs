@@ -81,7 +81,13 @@ pub(super) async fn missing(
     } else {
         let lacking = role.lacking.iter();
         lacking
-            .map(|it| format!("{} on {}", it.action, store.table_name(it.table)))
+            .map(|privilege| {
+                format!(
+                    "{} on {}",
+                    privilege.action,
+                    store.table_name(privilege.table)
+                )
+            })
             .collect::<Vec<_>>()
     };
     Ok((!missing.is_empty()).then(|| MissingPrivileges {

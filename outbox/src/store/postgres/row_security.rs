@@ -50,14 +50,14 @@ pub(super) async fn check(store: &Postgres, uses: Uses) -> Result<(), Error> {
         )));
     }
     let found = restrictions(store, &Privilege::checked_at_start(uses)).await?;
-    let (partly, _) = Restriction::select(&found, |it| it.is_partial);
+    let (partly, _) = Restriction::select(&found, |restriction| restriction.is_partial);
     for (name, actions) in store.by_table(&partly) {
         tracing::warn!(
             "row-level security may hide rows of {name} from the role {role} (the policies for {actions} have conditions): \
              hidden messages are never delivered"
         );
     }
-    let (hidden, policies) = Restriction::select(&found, |it| !it.is_partial);
+    let (hidden, policies) = Restriction::select(&found, |restriction| !restriction.is_partial);
     if hidden.is_empty() {
         return Ok(());
     }

@@ -100,7 +100,7 @@ fn with_payload(silent: &str, signals: Signals) -> String {
         .flat_map(|text| text.split('$').skip(1))
         .map(|text| {
             let mut digits = text.split(|c: char| !c.is_ascii_digit());
-            digits.next().and_then(|it| it.parse::<u32>().ok())
+            digits.next().and_then(|number| number.parse::<u32>().ok())
         });
     let last = numbers.flatten().max().unwrap_or(0);
     signals.notify_with(&format!("${}", last + 1))

@@ -126,8 +126,8 @@ pub(super) async fn tables(store: &Sqlite) -> Result<Vec<(String, bool)>, Error>
     let existing: Vec<String> = existing.await.context("checking the outbox's tables")?;
     let tables = crate::store::Privilege::on_each_table()
         .into_iter()
-        .map(|it| {
-            let name = it
+        .map(|privilege| {
+            let name = privilege
                 .table
                 .replacen("outbox", store.outbox.settings().table.name(), 1);
             let is_missing = !existing

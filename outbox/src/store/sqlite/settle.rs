@@ -248,7 +248,7 @@ mod tests {
         assert_eq!(retries.len(), 6);
         for (change, rows) in retries {
             let given = change.due_in.expect("a delay").as_millis() as u64;
-            let mut asked = rows.iter().map(|it| it.as_u64().expect("a number"));
+            let mut asked = rows.iter().map(|number| number.as_u64().expect("a number"));
             assert!(asked.all(|asked| (asked..=asked + asked / 8 + 1).contains(&given)));
         }
     }

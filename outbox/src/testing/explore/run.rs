@@ -290,8 +290,9 @@ impl Runner<'_> {
                     is_next && matches!(lost, Some(End::LeaseLost { was_handled: true }));
                 unsettled.insert(order.clone(), continues.then_some(queue));
             }
-            let is_held = self.schedule.is_some_and(|it| {
-                !it.repeats && (it.first.label == label || it.also_held.contains(&label))
+            let is_held = self.schedule.is_some_and(|schedule| {
+                !schedule.repeats
+                    && (schedule.first.label == label || schedule.also_held.contains(&label))
             });
             let is_paused = pause_of(&self.pauses, queue.borrowed()).is_some();
             let Some(receiver) = receiver
@@ -315,7 +316,7 @@ impl Runner<'_> {
             if follows.is_some()
                 || self
                     .schedule
-                    .is_some_and(|it| it.repeats && step.is_attempt(&it.first))
+                    .is_some_and(|schedule| schedule.repeats && step.is_attempt(&schedule.first))
             {
                 step.end = End::LeaseLost { was_handled: false };
             }
@@ -329,7 +330,7 @@ impl Runner<'_> {
             if failures == 0
                 || self
                     .schedule
-                    .is_none_or(|it| it.plain.iter().any(as_in_plain_run))
+                    .is_none_or(|schedule| schedule.plain.iter().any(as_in_plain_run))
             {
                 let is_repeat = matches!(ends.last(), Some(End::LeaseLost { .. }));
                 possible.push(((!is_repeat, failures, number), (stored, receiver, step)));

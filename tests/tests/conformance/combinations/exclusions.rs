@@ -109,7 +109,10 @@ async fn the_manual_lists_the_features_that_exclude_each_other(db: Db) {
     let files = fs::read_dir(folder)
         .expect("lists")
         .map(|file| file.expect("lists").path());
-    let files = files.filter(|path| path.extension().is_some_and(|it| it == "stderr"));
+    let files = files.filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "stderr")
+    });
     let errors = String::from_iter(files.map(|path| fs::read_to_string(path).expect("reads")));
     let listed = table("## Refused by the compiler");
     assert!(!listed.is_empty());

@@ -134,14 +134,14 @@ macro_rules! handlers {
     ($($name:ident($message:ty $(, $reader:literal)?);)+ [batches] $($many:ident($each:ty, $topic:expr $(, $of_many:literal)?);)+) => {
         $(
             #[outbox::handler($(subscriber = $reader)?)]
-            async fn $name(it: $message, State(all): State<Handlers>, delivery: Delivery) -> Result<(), HandlerError> {
-                all.handle(concat!($($reader)?), delivery.topic(), &it.key, it.number)
+            async fn $name(message: $message, State(all): State<Handlers>, delivery: Delivery) -> Result<(), HandlerError> {
+                all.handle(concat!($($reader)?), delivery.topic(), &message.key, message.number)
             }
         )+
         $(
             #[outbox::handler(batch = 4 $(, subscriber = $of_many)?)]
             async fn $many(batch: Vec<$each>, State(all): State<Handlers>) -> Vec<Result<(), HandlerError>> {
-                batch.iter().map(|it| all.handle(concat!($($of_many)?), $topic, &it.key, it.number)).collect()
+                batch.iter().map(|message| all.handle(concat!($($of_many)?), $topic, &message.key, message.number)).collect()
             }
         )+
     };

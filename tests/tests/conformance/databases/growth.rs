@@ -61,7 +61,7 @@ async fn a_topic_has_the_same_dead_letters_whether_they_are_few_or_many(db: Db) 
         let letters = || each!(db, pool => db.outbox().dead_letters(pool).topic(&*topic));
         let page = letters().limit(10).list().await.expect("lists");
         assert_eq!(
-            Vec::from_iter(page.iter().map(|it| &*it.topic)),
+            Vec::from_iter(page.iter().map(|letter| &*letter.topic)),
             [&*topic; 10]
         );
         assert_eq!(

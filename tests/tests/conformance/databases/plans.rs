@@ -99,7 +99,7 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
             // Statements that change rows either know their ids, or find them in sort order.
             let changes = ["UPDATE ", "DELETE "]
                 .iter()
-                .any(|it| statement.contains(it));
+                .any(|verb| statement.contains(verb));
             // A table of only a few blocks may be scanned in full, if the planner knows that it is that small.
             let small = !changes && cost.blocks() < 2.0 * least.blocks() + 1.0;
             // The number of rows that a query finds depends on the relays' progress. A plan that was misled by the statistics reads
@@ -114,7 +114,7 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
                 "SET leased_until = ",
                 "remembered_until = coalesce(o.settled_at",
             ];
-            let is_dear = if may_change_none.iter().any(|it| statement.contains(it)) {
+            let is_dear = if may_change_none.iter().any(|text| statement.contains(text)) {
                 cost.seen > 100.0 * cost.calls + 3.0 * cost.results
             } else if statement.contains("o.id = ANY($9::uuid[])") {
                 // A topic with few dead letters is searched by their ids. That reads all of them, but no other row.

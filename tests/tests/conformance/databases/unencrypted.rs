@@ -99,7 +99,7 @@ async fn the_doctor_names_a_relay_that_does_not_use_tls(_: Db) {
             .expect("examines");
         let found = findings
             .iter()
-            .any(|it| it.check == "unencrypted" && it.problem.contains(user));
+            .any(|finding| finding.check == "unencrypted" && finding.problem.contains(user));
         assert_eq!(found, is_named, "{findings:?}");
         relay.shutdown().await.expect("stops");
     }

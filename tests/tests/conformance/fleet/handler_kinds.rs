@@ -53,8 +53,16 @@ async fn in_batches(_: Batch<Batched>, State(replica): State<Replica>) -> Result
 }
 
 #[outbox::handler]
-async fn postpone_once(it: Postponed, State(replica): State<Replica>) -> Result<(), HandlerError> {
-    if replica.postponed.lock().expect("no panic").insert(it.0) {
+async fn postpone_once(
+    message: Postponed,
+    State(replica): State<Replica>,
+) -> Result<(), HandlerError> {
+    if replica
+        .postponed
+        .lock()
+        .expect("no panic")
+        .insert(message.0)
+    {
         return Err(HandlerError::postpone(millis(100), "not yet"));
     }
     replica.work()

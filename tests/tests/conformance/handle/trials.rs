@@ -141,7 +141,9 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     let blocked_keys = async || {
         let blocked = each!(db, pool => db.outbox().blocked_keys(pool, "lab.account").await);
         let blocked = blocked.expect("lists").into_iter();
-        blocked.filter_map(|it| it.key).collect::<Vec<_>>()
+        blocked
+            .filter_map(|blocked| blocked.key)
+            .collect::<Vec<_>>()
     };
     eventually(LONG, blocked_keys, |keys| *keys == ["gone"]).await;
 
@@ -274,7 +276,12 @@ async fn nothing_dies_while_every_answer_is_ambiguous(db: Db) {
 
     fixed.open();
     all_delivered(&db).await;
-    eventually(LONG, async || relay.health(), |it| *it == Health::Live).await;
+    eventually(
+        LONG,
+        async || relay.health(),
+        |health| *health == Health::Live,
+    )
+    .await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!((counts.failed, counts.dead), (0, 0), "{counts:?}");
 }

@@ -11,7 +11,7 @@ async fn problems(db: &Db) -> Vec<String> {
     let findings = each!(db, pool => db.outbox().doctor(pool, &[]).await).expect("examines");
     let held_back = findings
         .into_iter()
-        .filter(|it| it.check == "held_back_vacuum");
+        .filter(|finding| finding.check == "held_back_vacuum");
     held_back.map(|finding| finding.problem).collect()
 }
 
@@ -53,7 +53,7 @@ async fn the_doctor_names_a_slot_and_a_standby_that_hold_vacuum_back(_: Db) {
     run_transactions(&db, 10_000).await;
     let found = eventually(LONG, || problems(&role.db), |found| !found.is_empty()).await;
     assert!(
-        matches!(&found[..], [it] if it.contains("slot \"forgotten\"")),
+        matches!(&found[..], [problem] if problem.contains("slot \"forgotten\"")),
         "{found:?}"
     );
 
@@ -62,7 +62,7 @@ async fn the_doctor_names_a_slot_and_a_standby_that_hold_vacuum_back(_: Db) {
     run_transactions(&db, 90_000).await;
     let found = problems(&role.db).await;
     assert!(
-        matches!(&found[..], [it] if it.contains("standby \"reports")),
+        matches!(&found[..], [problem] if problem.contains("standby \"reports")),
         "{found:?}"
     );
 

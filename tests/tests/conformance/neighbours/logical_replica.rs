@@ -56,7 +56,7 @@ async fn a_relay_waits_on_a_logical_replica_until_the_switch(db: Db) {
     let is_read_only = async |db: &Db| {
         let findings = each!(db, pool => db.outbox().doctor(pool, &[]).await);
         let findings = findings.expect("examines");
-        findings.iter().any(|it| it.check == "read_only")
+        findings.iter().any(|finding| finding.check == "read_only")
     };
     let role = TestRole::new(&new).await;
     assert!(is_read_only(&role.db).await);

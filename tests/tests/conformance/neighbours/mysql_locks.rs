@@ -123,7 +123,7 @@ async fn a_new_key_that_is_repeated_blocks_no_other_publisher(db: Db) {
         let published = db.outbox().publish_all(keyed, &mut tx).await;
         let published = published.expect("publishes");
         assert!(!published[0].is_duplicate());
-        assert!(published[1..].iter().all(|it| it.is_duplicate()));
+        assert!(published[1..].iter().all(|outcome| outcome.is_duplicate()));
         assert!(!blocks_others(&db).await, "{level}");
         tx.commit().await;
     }

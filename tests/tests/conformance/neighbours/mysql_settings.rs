@@ -51,7 +51,7 @@ async fn the_doctor_repairs_tables_that_were_converted_to_utf8mb4(db: Db) {
     for statement in &findings[0].sql {
         db.execute(statement).await;
     }
-    assert!(doctor().await.iter().all(|it| !it.is_error));
+    assert!(doctor().await.iter().all(|finding| !finding.is_error));
     assert_eq!(db.count("\"key\" = 'A'").await, 0);
     all_delivered(&db).await;
     assert_eq!(readers.counts(), [1, 1, 1]);

@@ -105,7 +105,9 @@ async fn a_failing_handler_is_reported_until_it_succeeds(db: Db) {
     assert_eq!(events(id, "handler succeeds again").len(), 1);
 
     let spans = records(id).into_iter();
-    let spans: Vec<_> = spans.filter(|it| it.name == "outbox.delivery").collect();
+    let spans: Vec<_> = spans
+        .filter(|span| span.name == "outbox.delivery")
+        .collect();
     let (last, others) = spans.split_last().expect("it was delivered");
     assert_eq!(last.fields.get("error"), None, "{last:?}");
     assert_eq!(others.len(), failed.len());

@@ -93,8 +93,8 @@ async fn the_doctor_reports_messages_that_have_had_no_relay_for_minutes(db: Db) 
         Vec::from_iter(
             findings
                 .into_iter()
-                .filter(|it| it.check == "unrouted")
-                .map(|it| it.problem),
+                .filter(|finding| finding.check == "unrouted")
+                .map(|finding| finding.problem),
         )
     };
     let relay = as_role(&db, Role::Relay).await;
@@ -130,7 +130,12 @@ async fn the_kit_fails_for_unrouted_messages_unless_they_are_allowed(db: Db) {
         .await
         .expect("only reports");
     assert_eq!(counts, Counts::default());
-    let named = Vec::from_iter(counts.unrouted.iter().map(|it| (&*it.topic, it.messages)));
+    let named = Vec::from_iter(
+        counts
+            .unrouted
+            .iter()
+            .map(|unrouted| (&*unrouted.topic, unrouted.messages)),
+    );
     assert_eq!(named, [("lab.errand", 3), ("lab.ordered-task", 1)]);
     let partly = strict()
         .read_elsewhere("lab.err*")
@@ -168,7 +173,11 @@ async fn copies_tenants_and_sealed_rows_are_counted_with_their_recent_messages(d
     .await;
     let findings =
         each!(db, pool => db.outbox().doctor(pool, &[Role::Relay]).await).expect("examines");
-    let found = Vec::from_iter(findings.iter().filter(|it| it.check == "unrouted"));
+    let found = Vec::from_iter(
+        findings
+            .iter()
+            .filter(|finding| finding.check == "unrouted"),
+    );
     assert!(
         matches!(found[..], [errands, copy] if errands.problem == ERRANDS && copy.problem.contains("lab.task@mailer")),
         "{found:?}"

@@ -45,7 +45,11 @@ async fn a_reason_ignores_ids_and_selects_exactly_its_group(db: Db) {
     let reason = "order <id>: HTTP 404";
     let reasons = letters().reasons().await.expect("counts");
     assert_eq!(
-        Vec::from_iter(reasons.iter().map(|it| (it.error.as_deref(), it.count))),
+        Vec::from_iter(
+            reasons
+                .iter()
+                .map(|reason| (reason.error.as_deref(), reason.count))
+        ),
         [
             (Some("order 1: HTTP 404, twice"), 210),
             (Some(reason), 3),

@@ -152,7 +152,7 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
             let has_bottleneck = |topic| {
                 stats
                     .activity_of(topic)
-                    .is_some_and(|it| it.bottleneck.is_some())
+                    .is_some_and(|activity| activity.bottleneck.is_some())
             };
             stats.activity.len() == 5 && has_bottleneck(TASK) && has_bottleneck("lab.limited")
         },
@@ -207,9 +207,14 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
         .relays
         .iter()
         .flat_map(|relay| &relay.endpoints)
-        .filter(|it| it.topic == "lab.shared");
-    let mut endpoints =
-        Vec::from_iter(endpoints.map(|it| (it.role, it.subscriber.as_deref(), &*it.name)));
+        .filter(|endpoint| endpoint.topic == "lab.shared");
+    let mut endpoints = Vec::from_iter(endpoints.map(|endpoint| {
+        (
+            endpoint.role,
+            endpoint.subscriber.as_deref(),
+            &*endpoint.name,
+        )
+    }));
     endpoints.sort();
     assert_eq!(
         endpoints,

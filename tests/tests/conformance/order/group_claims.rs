@@ -76,22 +76,22 @@ pub(super) fn step(variant: usize, name: &str, number: i64) -> Step {
 
 #[outbox::handler]
 pub(super) async fn on_any(
-    it: Step,
+    message: Step,
     State(recorder): State<Recorder>,
     delivery: Delivery,
 ) -> Result<(), HandlerError> {
     let (Step::A { name, number }
     | Step::B { name, number }
     | Step::C { name, number }
-    | Step::D { name, number }) = it;
+    | Step::D { name, number }) = message;
     recorder.run(name, number, delivery).await
 }
 
 macro_rules! handlers {
     ($($name:ident($message:ty)),+) => {$(
         #[outbox::handler]
-        async fn $name(it: $message, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
-            recorder.run(it.name, it.number, delivery).await
+        async fn $name(message: $message, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
+            recorder.run(message.name, message.number, delivery).await
         }
     )+};
 }
@@ -328,7 +328,7 @@ async fn keys_behind_dead_letters_are_not_claimed_until_a_redrive(db: Db) {
         .await;
     rows_left(&db, 40).await;
     assert_eq!(
-        relays.each_ref().map(|it| it.counts().claimed < 10),
+        relays.each_ref().map(|relay| relay.counts().claimed < 10),
         [true; 2]
     );
     for id in &ids[..10] {

@@ -69,8 +69,8 @@ fn step(order: &str, step: i64) -> Step {
 macro_rules! handlers {
     ($($name:ident($message:ty $(, $subscriber:literal)?);)+) => {$(
         #[outbox::handler($(subscriber = $subscriber)?)]
-        async fn $name(it: $message, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
-            recorder.run(it.order, it.step, delivery).await
+        async fn $name(message: $message, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
+            recorder.run(message.order, message.step, delivery).await
         }
     )+};
 }
@@ -113,7 +113,7 @@ async fn standing(db: &Db, id: Uuid) -> Standing {
 }
 
 async fn waits_for(db: &Db, id: Uuid, earlier: Uuid) {
-    let is_it = |it: &Standing| matches!(it, Standing::WaitingInGroup { by, .. } if *by == earlier);
+    let is_it = |standing: &Standing| matches!(standing, Standing::WaitingInGroup { by, .. } if *by == earlier);
     eventually(LONG, || standing(db, id), is_it).await;
 }
 

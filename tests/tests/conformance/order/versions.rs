@@ -34,8 +34,8 @@ macro_rules! second_version {
         }
 
         #[outbox::handler]
-        async fn $handler(it: $name, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
-            recorder.run(it.account, it.step, delivery).await
+        async fn $handler(message: $name, State(recorder): State<Recorder>, delivery: Delivery) -> Result<(), HandlerError> {
+            recorder.run(message.account, message.step, delivery).await
         }
 
         static $router: Router<Recorder> = outbox::router![$handler];

@@ -68,7 +68,7 @@ async fn an_id_and_a_key_are_remembered_until_the_window_ends(db: Db) {
             published
                 .expect("publishes")
                 .iter()
-                .map(|it| it.is_duplicate()),
+                .map(|outcome| outcome.is_duplicate()),
         )
     };
     let kit = Kit::new(relay!(db, TASKS, Recorder::succeeding()));

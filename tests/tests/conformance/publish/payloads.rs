@@ -128,8 +128,8 @@ impl Points {
 }
 
 #[outbox::handler(max_attempts = 1)]
-async fn points(it: Points, State(seen): State<Seen>) {
-    seen.lock().expect("no panic").push(it.bits());
+async fn points(message: Points, State(seen): State<Seen>) {
+    seen.lock().expect("no panic").push(message.bits());
 }
 
 /// An arbitrary payload, nested as deeply as the test needs.
@@ -140,8 +140,10 @@ struct Deep {
 }
 
 #[outbox::handler(max_attempts = 1)]
-async fn deep(it: Deep, State(seen): State<Seen>) {
-    seen.lock().expect("no panic").push(it.value.to_string());
+async fn deep(message: Deep, State(seen): State<Seen>) {
+    seen.lock()
+        .expect("no panic")
+        .push(message.value.to_string());
 }
 
 /// A message with a part that is left unparsed.
@@ -152,10 +154,10 @@ struct Raw {
 }
 
 #[outbox::handler(max_attempts = 1)]
-async fn raw(it: Raw, State(seen): State<Seen>) {
+async fn raw(message: Raw, State(seen): State<Seen>) {
     seen.lock()
         .expect("no panic")
-        .push(it.value.get().to_owned());
+        .push(message.value.get().to_owned());
 }
 
 static ROUTER: outbox::Router<Notes> = outbox::router![points, deep, raw];
@@ -361,36 +363,38 @@ async fn a_non_finite_number_is_rejected_with_its_path(db: Db) {
     let inner = |x| Inner { x };
     type Set = fn(&mut Places);
     let cases: [(&str, Set); 18] = [
-        ("plain", |it| it.plain = NAN),
-        ("single", |it| it.single = f32::NEG_INFINITY),
-        ("maybe", |it| it.maybe = Some(INFINITE)),
-        ("list[2].x", |it| {
-            it.list = vec![Inner { x: 1.0 }, Inner { x: 2.0 }, Inner { x: NAN }]
+        ("plain", |places| places.plain = NAN),
+        ("single", |places| places.single = f32::NEG_INFINITY),
+        ("maybe", |places| places.maybe = Some(INFINITE)),
+        ("list[2].x", |places| {
+            places.list = vec![Inner { x: 1.0 }, Inner { x: 2.0 }, Inner { x: NAN }]
         }),
-        ("pair[1]", |it| it.pair.1 = f32::NAN),
-        ("by_name.length", |it| {
-            it.by_name = BTreeMap::from([("a".into(), 1.0), ("length".into(), NAN)])
+        ("pair[1]", |places| places.pair.1 = f32::NAN),
+        ("by_name.length", |places| {
+            places.by_name = BTreeMap::from([("a".into(), 1.0), ("length".into(), NAN)])
         }),
         // A map key that does not look like a field name may be personal data, so the path hides it.
-        ("by_name.*", |it| {
-            it.by_name = BTreeMap::from([("4111 1111".into(), NAN)])
+        ("by_name.*", |places| {
+            places.by_name = BTreeMap::from([("4111 1111".into(), NAN)])
         }),
-        ("wrapped", |it| it.wrapped = Wrapped(NAN)),
-        ("kind.One", |it| it.kind = Kind::One(-INFINITE)),
-        ("kind.Two[1]", |it| it.kind = Kind::Two(1.0, NAN)),
-        ("kind.Named.x", |it| it.kind = Kind::Named { x: f32::NAN }),
-        ("tagged.of.x", |it| {
-            it.tagged = Tagged::Inner(Inner { x: NAN })
+        ("wrapped", |places| places.wrapped = Wrapped(NAN)),
+        ("kind.One", |places| places.kind = Kind::One(-INFINITE)),
+        ("kind.Two[1]", |places| places.kind = Kind::Two(1.0, NAN)),
+        ("kind.Named.x", |places| {
+            places.kind = Kind::Named { x: f32::NAN }
         }),
-        ("untagged.x", |it| {
-            it.untagged = Some(Untagged::Inner(Inner { x: NAN }))
+        ("tagged.of.x", |places| {
+            places.tagged = Tagged::Inner(Inner { x: NAN })
         }),
-        ("latitude", |it| it.flat.latitude = NAN),
-        ("longitude", |it| it.flat.longitude = Some(NAN)),
-        ("half", |it| it.half = NAN),
-        ("called-otherwise", |it| it.renamed = NAN),
-        ("boxed.list[0].x", |it| {
-            it.boxed = Some(Box::new(Places {
+        ("untagged.x", |places| {
+            places.untagged = Some(Untagged::Inner(Inner { x: NAN }))
+        }),
+        ("latitude", |places| places.flat.latitude = NAN),
+        ("longitude", |places| places.flat.longitude = Some(NAN)),
+        ("half", |places| places.half = NAN),
+        ("called-otherwise", |places| places.renamed = NAN),
+        ("boxed.list[0].x", |places| {
+            places.boxed = Some(Box::new(Places {
                 list: vec![Inner { x: NAN }],
                 ..Places::default()
             }));

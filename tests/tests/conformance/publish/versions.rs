@@ -42,8 +42,8 @@ mod first {
     }
 
     #[outbox::handler]
-    pub(super) async fn parcel(it: Parcel, State(seen): State<Seen>) {
-        seen.lock().expect("no panic").push(format!("{it:?}"));
+    pub(super) async fn parcel(message: Parcel, State(seen): State<Seen>) {
+        seen.lock().expect("no panic").push(format!("{message:?}"));
     }
 
     pub(super) static ROUTER: outbox::Router<Notes> = outbox::router![parcel];
@@ -89,9 +89,9 @@ mod third {
     }
 
     #[outbox::handler(max_attempts = 3)]
-    pub(super) async fn parcel(it: Parcel, State(seen): State<Seen>, delivery: Delivery) {
+    pub(super) async fn parcel(message: Parcel, State(seen): State<Seen>, delivery: Delivery) {
         assert_eq!(delivery.attempt(), 1, "no attempt was burnt");
-        seen.lock().expect("no panic").push(format!("{it:?}"));
+        seen.lock().expect("no panic").push(format!("{message:?}"));
     }
 
     pub(super) static ROUTER: outbox::Router<Notes> = outbox::router![
@@ -109,8 +109,8 @@ mod fourth {
     pub(super) struct Parcel {}
 
     #[outbox::handler]
-    pub(super) async fn parcel(it: Parcel, State(seen): State<Seen>) {
-        seen.lock().expect("no panic").push(format!("{it:?}"));
+    pub(super) async fn parcel(message: Parcel, State(seen): State<Seen>) {
+        seen.lock().expect("no panic").push(format!("{message:?}"));
     }
 
     pub(super) static ROUTER: outbox::Router<Notes> = outbox::router![parcel];

@@ -110,17 +110,35 @@ async fn assert_position(db: &Db, log: &Log, on_open: fn(&Checkpoint), expected:
 
 async fn the_first_position_is_stored_before_any_record(db: Db) {
     let log = Log::new("log").exclusive();
-    assert_position(&db, &log, |it| it.begin_at_position("first"), "first").await;
-    assert_position(&db, &log, |it| it.begin_at_position("later"), "first").await;
+    assert_position(
+        &db,
+        &log,
+        |checkpoint| checkpoint.begin_at_position("first"),
+        "first",
+    )
+    .await;
+    assert_position(
+        &db,
+        &log,
+        |checkpoint| checkpoint.begin_at_position("later"),
+        "first",
+    )
+    .await;
     assert_eq!(log.state().opened, [None, Some("first".to_owned())]);
     assert_eq!(db.scalar("SELECT records FROM outbox_sources").await, 0);
     log.append([task("a")]);
-    assert_position(&db, &log, |it| it.begin_at_position("later"), "0").await;
+    assert_position(
+        &db,
+        &log,
+        |checkpoint| checkpoint.begin_at_position("later"),
+        "0",
+    )
+    .await;
 }
 
 async fn a_reader_adds_only_the_parts_that_the_checkpoint_lacks(db: Db) {
     let log = Log::new("log");
-    assert_position(&db, &log, |it| it.begin_at("a", "1"), "a/1").await;
+    assert_position(&db, &log, |checkpoint| checkpoint.begin_at("a", "1"), "a/1").await;
     let more = |checkpoint: &Checkpoint| {
         checkpoint.begin_at("a", "2");
         checkpoint.begin_at("b", "3");

@@ -263,7 +263,12 @@ async fn a_row_that_is_locked_during_its_delivery_stops_only_its_lane(db: Db) {
     let judge = Judge::gated(&gate, millis(0));
     let id = first_change(&db).await;
     let relay = relay!(db, ACCOUNTS, judge; max_connections(2)).spawn();
-    eventually(LONG, async || judge.is_running("a"), |it| *it).await;
+    eventually(
+        LONG,
+        async || judge.is_running("a"),
+        |is_running| *is_running,
+    )
+    .await;
     let locked = lock(&db, id).await;
     gate.open();
 

@@ -104,7 +104,7 @@ async fn one_of_several_migrators_reports_the_creation(db: Db) {
     );
     let migrate = async || each!(db, pool => outbox.migrate(pool).await).expect("migrates");
     let results = <[_; 3]>::from(tokio::join!(migrate(), migrate(), migrate()));
-    let count = |wanted| results.iter().filter(|it| **it == wanted).count();
+    let count = |wanted| results.iter().filter(|result| **result == wanted).count();
     assert_eq!([Migrated::Created, Migrated::UpToDate].map(count), [1, 2]);
     let others = each!(db, pool => outbox.other_outboxes(pool).await);
     assert_eq!(others.expect("lists"), ["outbox"]);

@@ -121,7 +121,9 @@ async fn expect_new(publisher: &Db, outbox: &Outbox, messages: &[Publication<'_>
             }
             .expect("the grants are sufficient");
             assert!(
-                published.iter().all(|it| (it.fate == Fate::New) == is_new),
+                published
+                    .iter()
+                    .all(|outcome| (outcome.fate == Fate::New) == is_new),
                 "{published:?}"
             );
             tx.rollback().await;

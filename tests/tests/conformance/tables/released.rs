@@ -73,23 +73,23 @@ struct App {
 }
 
 #[outbox::handler]
-async fn place(it: OrderPlaced, State(seen): State<Seen>, delivery: Delivery) {
-    seen.add(format!("{} {}", it.customer, it.cents), &delivery);
+async fn place(message: OrderPlaced, State(seen): State<Seen>, delivery: Delivery) {
+    seen.add(format!("{} {}", message.customer, message.cents), &delivery);
 }
 
 #[outbox::handler]
 async fn mail(
-    it: MailDue,
+    message: MailDue,
     State(seen): State<Seen>,
     delivery: Delivery,
 ) -> Result<(), HandlerError> {
-    seen.add(it.to, &delivery);
+    seen.add(message.to, &delivery);
     Ok(())
 }
 
 #[outbox::handler]
-async fn crash(it: CrashIt, State(seen): State<Seen>, delivery: Delivery) {
-    seen.add(format!("crash {}", it.id), &delivery);
+async fn crash(message: CrashIt, State(seen): State<Seen>, delivery: Delivery) {
+    seen.add(format!("crash {}", message.id), &delivery);
 }
 
 static ROUTER: outbox::Router<App> = outbox::router![place, mail, crash];

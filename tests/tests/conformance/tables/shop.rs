@@ -86,8 +86,8 @@ messages! {
 macro_rules! handlers {
     ($($name:ident($($options:tt)*) $message:ident;)*) => {$(
         #[outbox::handler($($options)*)]
-        async fn $name(it: $message, State(seen): State<Seen>) {
-            seen.add(stringify!($name), &it.who, it.n);
+        async fn $name(message: $message, State(seen): State<Seen>) {
+            seen.add(stringify!($name), &message.who, message.n);
         }
     )*};
 }

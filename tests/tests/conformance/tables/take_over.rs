@@ -108,7 +108,10 @@ async fn the_script_fails_if_any_column_is_left_unadapted(db: Db) {
         renames.into_iter().fold(sql.to_owned(), rename)
     };
     let mut rows = 0;
-    for (at, column) in renames.iter().flat_map(|it| template.match_indices(it.0)) {
+    for (at, column) in renames
+        .iter()
+        .flat_map(|rename| template.match_indices(rename.0))
+    {
         let (before, after) = (&template[..at], &template[at + column.len()..]);
         let line = before.rsplit('\n').next().expect("a line").trim_start();
         if !line.starts_with("--") {

@@ -54,7 +54,7 @@ fn insert(id: impl std::fmt::Display, columns: &[(&str, &str)]) -> String {
     ];
     let usual = usual
         .into_iter()
-        .filter(|(name, _)| columns.iter().all(|it| it.0 != *name));
+        .filter(|(name, _)| columns.iter().all(|column| column.0 != *name));
     let (names, values): (Vec<_>, Vec<_>) = usual
         .chain(columns.iter().copied())
         .map(|(name, value)| (format!("\"{name}\""), format!("'{value}'")))

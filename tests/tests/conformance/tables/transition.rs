@@ -260,12 +260,14 @@ async fn released_tables_are_decoded_as_the_last_release_decoded_them(db: Db) {
         Db::Postgres(_) => format!("CAST(({columns}) AS text)"),
         Db::Mysql(_) => format!(
             "HEX(CONCAT_WS('|', {}))",
-            each_column(COLUMNS, |it| format!("IFNULL(CAST({it} AS BINARY), '-')"))
-                .replace('"', "`")
+            each_column(COLUMNS, |column| format!(
+                "IFNULL(CAST({column} AS BINARY), '-')"
+            ))
+            .replace('"', "`")
         ),
         Db::Sqlite(_) => format!(
             "json_array({})",
-            each_column(COLUMNS, |it| format!("quote({it})"))
+            each_column(COLUMNS, |column| format!("quote({column})"))
         ),
     };
     let rows = format!("SELECT {row} FROM outbox ORDER BY id");

@@ -21,31 +21,35 @@ on_every_database! {
 
 #[outbox::handler]
 async fn follow(
-    it: AccountChanged,
-    State(recorder): State<Recorder>,
-    delivery: Delivery,
-) -> Result<(), HandlerError> {
-    recorder.run(it.account, it.number.into(), delivery).await
-}
-
-#[outbox::handler(subscriber = "audit")]
-async fn audit(
-    it: AccountChanged,
+    message: AccountChanged,
     State(recorder): State<Recorder>,
     delivery: Delivery,
 ) -> Result<(), HandlerError> {
     recorder
-        .run("audit".to_owned(), it.number.into(), delivery)
+        .run(message.account, message.number.into(), delivery)
+        .await
+}
+
+#[outbox::handler(subscriber = "audit")]
+async fn audit(
+    message: AccountChanged,
+    State(recorder): State<Recorder>,
+    delivery: Delivery,
+) -> Result<(), HandlerError> {
+    recorder
+        .run("audit".to_owned(), message.number.into(), delivery)
         .await
 }
 
 #[outbox::handler(subscriber = "audit")]
 async fn audit_task(
-    it: Task,
+    message: Task,
     State(recorder): State<Recorder>,
     delivery: Delivery,
 ) -> Result<(), HandlerError> {
-    recorder.run("audit".to_owned(), it.number, delivery).await
+    recorder
+        .run("audit".to_owned(), message.number, delivery)
+        .await
 }
 
 static ORDERED: Router<Recorder> = outbox::router![follow];

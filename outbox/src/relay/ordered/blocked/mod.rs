@@ -83,19 +83,22 @@ impl<'r> BlockedKeys<'r> {
         // The result is authoritative only for keys that had no rows in flight before the query.
         let busy: Vec<_> = topics
             .iter()
-            .map(|it| self.states[*it].busy(self.in_flight))
+            .map(|topic| self.states[*topic].busy(self.in_flight))
             .collect();
         let queues: Vec<_> = topics
             .iter()
-            .map(|it| self.setup.ordered[*it].queue)
+            .map(|topic| self.setup.ordered[*topic].queue)
             .collect();
         let listed = with_session!(connection, "listing blocked keys", |session| session
             .blocked_keys(&queues))?;
         let mut found = vec![HashMap::new(); topics.len()];
-        for it in listed {
-            if is_ours(topics[it.queue], it.key.lane()) {
-                let until = began.checked_add(it.wait).filter(|_| !it.is_dead);
-                found[it.queue].insert(it.key, until.map_or(Blocked::ByDeadLetter, Blocked::Until));
+        for blocked in listed {
+            if is_ours(topics[blocked.queue], blocked.key.lane()) {
+                let until = began.checked_add(blocked.wait).filter(|_| !blocked.is_dead);
+                found[blocked.queue].insert(
+                    blocked.key,
+                    until.map_or(Blocked::ByDeadLetter, Blocked::Until),
+                );
             }
         }
         let next_at = Instant::now() + REST * began.elapsed();

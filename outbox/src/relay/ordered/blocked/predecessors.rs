@@ -42,15 +42,15 @@ impl BlockedKeys<'_> {
         {
             return Ok(());
         }
-        let pending = members.iter().map(|it| Pending {
-            queue: self.setup.ordered[*it].queue,
-            keys: self.states[*it].pending_keys(),
-            behind_pauses: self.states[*it].behind_pauses(),
+        let pending = members.iter().map(|member| Pending {
+            queue: self.setup.ordered[*member].queue,
+            keys: self.states[*member].pending_keys(),
+            behind_pauses: self.states[*member].behind_pauses(),
         });
         let pending: Vec<_> = pending.collect();
         let mut found = Vec::new().into_iter();
         let mut failure = None;
-        if pending.iter().any(|it| !it.keys.is_empty()) {
+        if pending.iter().any(|member| !member.keys.is_empty()) {
             match with_session!(
                 connection,
                 "looking for a group's waiting keys",
@@ -105,25 +105,31 @@ async fn behind_blocked_keys(
 ) -> Result<Vec<HashSet<LaneKey>>, sqlx::Error> {
     let borrowed: Vec<_> = queues.iter().map(Queue::borrowed).collect();
     let mut blocked = session.blocked_keys(&borrowed).await?;
-    blocked.retain(|it| it.is_dead || it.wait > LONGEST_BLOCK);
+    blocked.retain(|blocked| blocked.is_dead || blocked.wait > LONGEST_BLOCK);
     if blocked.is_empty() {
         return Ok(vec![HashSet::new(); pending.len()]);
     }
-    let blocked_keys = HashSet::<LaneKey>::from_iter(blocked.iter().map(|it| it.key));
+    let blocked_keys = HashSet::<LaneKey>::from_iter(blocked.iter().map(|blocked| blocked.key));
     let mut places: Vec<_> = blocked
         .iter()
-        .map(|it| (queues[it.queue].clone(), it.key))
+        .map(|blocked| (queues[blocked.queue].clone(), blocked.key))
         .collect();
-    for Pending { queue, keys, .. } in pending.iter().filter(|it| borrowed.contains(&it.queue)) {
+    for Pending { queue, keys, .. } in pending
+        .iter()
+        .filter(|member| borrowed.contains(&member.queue))
+    {
         let keys = keys.iter().filter(|key| blocked_keys.contains(key));
         places.extend(keys.map(|key| (queue.owned(), *key)));
     }
     let first = session.first_in_queues(&places).await?;
     let mut earliest = HashMap::new();
-    for (place, it) in places.iter().zip(&blocked) {
+    for (place, listed) in places.iter().zip(&blocked) {
         // A dead letter may have been redriven since the listing.
-        if let Some(predecessor) = first.get(place).filter(|first| first.is_dead == it.is_dead) {
-            let position = earliest.entry(it.key).or_insert(predecessor.position);
+        if let Some(predecessor) = first
+            .get(place)
+            .filter(|first| first.is_dead == listed.is_dead)
+        {
+            let position = earliest.entry(listed.key).or_insert(predecessor.position);
             *position = predecessor.position.min(*position);
         }
     }
@@ -144,7 +150,7 @@ async fn first_is_paused(
     queues: &[Queue<String>],
     pending: &[Pending],
 ) -> Result<HashSet<String>, sqlx::Error> {
-    let found = pending.iter().flat_map(|it| &it.behind_pauses);
+    let found = pending.iter().flat_map(|member| &member.behind_pauses);
     let until = found
         .clone()
         .map(|(_, due_at)| *due_at)
@@ -154,7 +160,12 @@ async fn first_is_paused(
     let mut paused = HashSet::new();
     for keys in Vec::from_iter(keys).chunks(KEYS) {
         let first = session.earlier(queues, keys, until).await?;
-        paused.extend(first.into_iter().filter(|it| it.is_paused).map(|it| it.key));
+        paused.extend(
+            first
+                .into_iter()
+                .filter(|earlier| earlier.is_paused)
+                .map(|earlier| earlier.key),
+        );
     }
     Ok(paused)
 }

@@ -100,7 +100,7 @@ fn scans(keys: &[LaneKey], lanes: &[usize], limits: &LaneLimits) -> Vec<Scan> {
     }
     let mut scans = Vec::new();
     for (n, key) in keys.iter().enumerate() {
-        let later = keys[n..].iter().filter(|it| it.lane() == key.lane());
+        let later = keys[n..].iter().filter(|other| other.lane() == key.lane());
         let limit = of_lanes[key.lane()].div_ceil(later.count()).min(left);
         if limit == 0 {
             continue;

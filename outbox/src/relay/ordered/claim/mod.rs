@@ -348,7 +348,8 @@ impl<'r> LaneClaims<'r> {
     pub(super) fn likely_lanes(&self, held: &HeldLanes<'_>, topic: usize) -> [bool; LANES] {
         let overview = self.topics[topic].overview;
         array::from_fn(|lane| {
-            overview.is_none_or(|it| it.needs_probe || it.unwritten.contains(lane))
+            overview
+                .is_none_or(|overview| overview.needs_probe || overview.unwritten.contains(lane))
                 && held.holds.is_open(topic, lane)
         })
     }

@@ -107,7 +107,7 @@ impl LaneClaims<'_> {
         let rows = with_session!(held.connection, "claiming messages", |session| session
             .claim_in_order(&claim))?;
         self.count_claim(rows.len());
-        self.wake.claimed(rows.iter().map(|it| &it.row));
+        self.wake.claimed(rows.iter().map(|claimed| &claimed.row));
         if !rows.is_empty() {
             // The topics that find no room after this one go first in the next round.
             self.rotation.first_topic = (topic + 1) % self.topics.len();
@@ -120,7 +120,7 @@ impl LaneClaims<'_> {
         served.limiter.demand.end_wait();
         let mut claimed = Claimed {
             is_cut: self.admission.budgets[ordered.first]
-                .claimed(rows.iter().map(|it| it.row.bytes()), claim.bytes)
+                .claimed(rows.iter().map(|claimed| claimed.row.bytes()), claim.bytes)
                 || rows.last().is_some_and(|last| last.ends_early),
             ..Claimed::default()
         };

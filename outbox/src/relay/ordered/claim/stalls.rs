@@ -84,7 +84,7 @@ impl LaneClaims<'_> {
                 })?;
             if let Some(version) = versions
                 .into_iter()
-                .find(|it| !ordered.versions.contains(it))
+                .find(|version| !ordered.versions.contains(version))
             {
                 self.topics[topic].stalls.confirmed.insert((lane, key));
                 self.admission.peers.step_back(ordered.first).stalled(

@@ -277,8 +277,12 @@ impl Checker<'_> {
                 open.extend(self.check(topic, of_topic).await);
             }
             let earliest = open.iter().min_by_key(|question| question.position);
-            *gate.awaited.lock() = earliest
-                .and_then(|it| Some((it.stalled_on.clone()?, LaneKey::of(Some(&it.key)).lane())));
+            *gate.awaited.lock() = earliest.and_then(|question| {
+                Some((
+                    question.stalled_on.clone()?,
+                    LaneKey::of(Some(&question.key)).lane(),
+                ))
+            });
             let is_stalled = open.iter().any(|question| question.stalled_on.is_some());
             gate.is_stalled.store(is_stalled, Ordering::Relaxed);
             if is_stalled {

@@ -212,7 +212,7 @@ impl TopicState {
         let pending = keys
             .blocked
             .iter()
-            .filter(|it| *it.1 != Blocked::ByDeadLetter);
+            .filter(|(_, blocked)| **blocked != Blocked::ByDeadLetter);
         pending.map(|(key, _)| *key).collect()
     }
 

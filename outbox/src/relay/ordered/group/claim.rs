@@ -51,7 +51,11 @@ impl GroupClaims {
             step = step.and(match self.claim_group(held, claims, group, None).await? {
                 Outcome::Nothing => {
                     let topics = self.mergeable(held, claims, group).into_iter();
-                    Step::Idle(topics.filter_map(|it| claims.served(it).refilled()).min())
+                    Step::Idle(
+                        topics
+                            .filter_map(|topic| claims.served(topic).refilled())
+                            .min(),
+                    )
                 }
                 // After a few rows that were all there is, the relay waits for a notification.
                 Outcome::AllRows

@@ -35,7 +35,7 @@ impl GroupClaims {
         let first = &claims.served(members[0]).limiter;
         members
             .iter()
-            .all(|it| claims.served(*it).limiter.is_sibling_of(first))
+            .all(|topic| claims.served(*topic).limiter.is_sibling_of(first))
     }
 
     /// Whether the lane should wait for a topic in which it is being restored, as the lane of one topic would. Rows that went ahead would
@@ -178,10 +178,10 @@ impl GroupClaims {
         for group in 0..self.groups.len() {
             let full_for = self.groups[group]
                 .full_since
-                .map(|since| since.map(|it| it.elapsed()).unwrap_or_default());
+                .map(|since| since.map(|since| since.elapsed()).unwrap_or_default());
             let is_stuck = !self.has_one_handler(claims, group)
                 && claims.admission.slots.free() > 0
-                && full_for.iter().any(|it| *it >= LONGEST_FULL);
+                && full_for.iter().any(|elapsed| *elapsed >= LONGEST_FULL);
             for topic in self.mergeable(held, claims, group) {
                 let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
                     *full_for >= LONGEST_AWAITED
@@ -209,8 +209,10 @@ impl GroupClaims {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = admission.in_flight.is_empty();
         let served: Vec<_> = topics.iter().map(|topic| claims.served(*topic)).collect();
-        let of_handlers = served.iter().map(|it| it.claim_limit()).min();
-        let routes = topics.iter().map(|it| claims.run.setup.ordered[*it].first);
+        let of_handlers = served.iter().map(|served| served.claim_limit()).min();
+        let routes = topics
+            .iter()
+            .map(|topic| claims.run.setup.ordered[*topic].first);
         let of_slots = routes
             .map(|route| admission.load_of(route).starting_soon())
             .max();
@@ -219,7 +221,7 @@ impl GroupClaims {
             lanes: states,
             budget,
         } = &*group.load;
-        let is_awaited = |lane| served.iter().any(|it| gate.awaits(it.topic, lane));
+        let is_awaited = |lane| served.iter().any(|served| gate.awaits(served.topic, lane));
         let loads = lane_loads(
             admission,
             served

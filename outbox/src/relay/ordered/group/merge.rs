@@ -105,7 +105,7 @@ impl GroupClaims {
             needs_round |= *has_more && found.rows.is_empty();
             *has_more = found.has_more[lane] && !found.rows.is_empty();
         }
-        let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
+        let sizes = found.rows.iter().map(|(_, claimed)| claimed.row.bytes());
         let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
             || found.has_more.contains(&true)
             || limits.per_lane.contains(&0);
@@ -123,7 +123,7 @@ impl GroupClaims {
         claims.count_claim(rows);
         claims
             .wake
-            .claimed(found.rows.iter().map(|(_, it)| &it.row));
+            .claimed(found.rows.iter().map(|(_, claimed)| &claimed.row));
         claims.rotation.first_group = group + 1;
         claims.rotation.groups_go_first = false;
         claims.pacing.claimed_in_step += rows;
@@ -262,11 +262,13 @@ impl GroupClaims {
         let mut counts = vec![[0; LANES]; topics.len()];
         let mut last = [None; LANES];
         let mut totals = [0; LANES];
-        for (n, it) in &found.rows {
-            let lane = LaneKey::of(it.row.key.as_deref()).lane();
+        for (n, claimed) in &found.rows {
+            let lane = LaneKey::of(claimed.row.key.as_deref()).lane();
             counts[*n][lane] += 1;
             totals[lane] += 1;
-            last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
+            last[lane] = claimed
+                .snapshot
+                .map(|snapshot| (claimed.row.due_at, snapshot));
         }
         let most = |of_lanes: &[usize]| *of_lanes.iter().max().unwrap_or(&0);
         let mut needs_round = !found.unreadable.is_empty();
@@ -318,20 +320,24 @@ impl GroupClaims {
                     .all(|n| claim.members[*n].watermarks[lane].is_some())
         });
         let states = topics.iter().map(|topic| &claims.ordered.topics[*topic]);
-        let with_blocked_keys: Vec<_> = states.filter(|it| it.has_blocked_keys()).collect();
+        let with_blocked_keys: Vec<_> = states.filter(|state| state.has_blocked_keys()).collect();
         let mut of_topics: Vec<_> = topics.iter().map(|_| Vec::new()).collect();
         for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
             let key = LaneKey::of(row.row.key.as_deref());
             let is_proven = is_proven[key.lane()]
                 && row.row.due_at < found.others_from[key.lane()]
-                && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
+                && !with_blocked_keys.iter().any(|state| state.is_blocked(key));
             let proof = is_proven.then_some(Proof {
                 since,
                 is_split: found.is_split,
             });
             of_topics[n].push(leasing.row(topics[n], row, lease, proof));
         }
-        for (&topic, rows) in topics.iter().zip(of_topics).filter(|it| !it.1.is_empty()) {
+        for (&topic, rows) in topics
+            .iter()
+            .zip(of_topics)
+            .filter(|(_, rows)| !rows.is_empty())
+        {
             claims.start(topic, rows, false);
         }
     }

@@ -26,7 +26,7 @@ impl LaneHolder<'_> {
     /// Maintains the topics whose last statements have succeeded. Returns `None` if each has to do that separately.
     pub(super) async fn maintain_all(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
         let topics: Vec<_> = (0..self.claims.topics.len())
-            .filter(|it| !self.held.failures.has_failed(*it))
+            .filter(|topic| !self.held.failures.has_failed(*topic))
             .collect();
         if Instant::now() < self.apart_until {
             return Ok(None);
@@ -166,11 +166,11 @@ impl LaneHolder<'_> {
             let setup = &self.run.setup;
             let is_published = setup.ordered[index].queue.is_published();
             let mut members = self.groups.groups[topic.group].members_of_kind(setup, is_published);
-            let first = members.find(|it| readers.is_served(*it));
+            let first = members.find(|member| readers.is_served(*member));
             TopicFacts {
                 calls_handler: readers.of(index) == Readers::One,
                 overview: topic.overview,
-                leader: first.filter(|it| *it != index && !failures.has_failed(*it)),
+                leader: first.filter(|member| *member != index && !failures.has_failed(*member)),
             }
         });
         facts.collect()
@@ -178,7 +178,7 @@ impl LaneHolder<'_> {
 
     fn may_have_blocked_keys(&self, topic: usize) -> bool {
         let overview = self.claims.topics[topic].overview;
-        overview.is_none_or(|it| it.needs_listing)
+        overview.is_none_or(|overview| overview.needs_listing)
             || self.claims.ordered.topics[topic].has_blocked_keys()
     }
 

@@ -195,7 +195,7 @@ impl Holds<'_> {
                 .claims
                 .iter()
                 .zip(&relay.reports)
-                .filter(|it| it.1.part == Participation::SteppedBack);
+                .filter(|(_, report)| report.part == Participation::SteppedBack);
             let left: Vec<_> = left.map(|(route, _)| &route.queue).collect();
             for queue in relay.ordered.iter().filter(|queue| !left.contains(queue)) {
                 let (all, earlier) = counts.entry(queue.borrowed()).or_default();
@@ -245,7 +245,7 @@ impl Holds<'_> {
             let mut in_flight = [0; LANES];
             for (_, member) in topics
                 .iter()
-                .filter(|it| it.1 == topic || it.0 == Some(topic))
+                .filter(|(its_leader, member)| *member == topic || *its_leader == Some(topic))
             {
                 for (lane, rows) in in_flight.iter_mut().enumerate() {
                     *rows += self.in_flight.lanes(*member).in_flight(lane);

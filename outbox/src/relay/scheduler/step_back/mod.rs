@@ -197,8 +197,10 @@ impl StepBack {
             unread.take_if(|(_, at)| now >= *at + FORGET_AFTER);
         }
         self.series
-            .take_if(|it| it.trial_at().is_none() && now >= it.last + FORGET_AFTER);
-        let successes = self.promising_peers(now).filter_map(|it| it.succeeded_at);
+            .take_if(|series| series.trial_at().is_none() && now >= series.last + FORGET_AFTER);
+        let successes = self
+            .promising_peers(now)
+            .filter_map(|peer| peer.succeeded_at);
         let recent: Vec<_> = successes.filter(|at| now < *at + ALIVE).collect();
         if let Some(series) = &mut self.series {
             series.compare(&recent, now);
@@ -278,7 +280,11 @@ impl StepBack {
 
     pub(crate) fn lanes(&self, now: Instant) -> [LaneStance; LANES] {
         let is_away = self.is_away(now);
-        let takers = self.peers.iter().filter(|it| !it.has_stepped_back).count();
+        let takers = self
+            .peers
+            .iter()
+            .filter(|peer| !peer.has_stepped_back)
+            .count();
         let has_reader = |version| {
             self.peers
                 .iter()
@@ -322,8 +328,8 @@ impl StepBack {
         let series = self.series.as_ref();
         RouteReport {
             part,
-            failing: series.map_or(FailingMessages::None, |it| it.report(now)),
-            newest_failed_ms_ago: series.map(|it| millis(now - it.newest_at)),
+            failing: series.map_or(FailingMessages::None, |series| series.report(now)),
+            newest_failed_ms_ago: series.map(|series| millis(now - series.newest_at)),
             succeeded_ms_ago: self.succeeded_at.map(|at| millis(now - at)),
         }
     }
@@ -331,7 +337,7 @@ impl StepBack {
     /// Whether a change of the peers' reports could change a decision soon.
     pub(crate) fn watches_peers(&self, now: Instant) -> bool {
         let stalls = self.unread.iter().flatten().map(|(_, at)| *at);
-        let mut troubles = stalls.chain(self.series.as_ref().map(|it| it.last));
+        let mut troubles = stalls.chain(self.series.as_ref().map(|series| series.last));
         self.reason(now).is_some()
             || self.offers.is_expected(now)
             || troubles.any(|at| now < at + DECLINED_FOR)
@@ -344,7 +350,8 @@ impl StepBack {
     /// The peers that may succeed with the messages of the series.
     fn promising_peers(&self, now: Instant) -> impl Iterator<Item = &Peer> {
         let series = self.series.as_ref().filter(|_| !self.is_needed(now));
-        let is_promising = move |peer: &&Peer| series.is_some_and(|it| it.is_promising(peer));
+        let is_promising =
+            move |peer: &&Peer| series.is_some_and(|series| series.is_promising(peer));
         self.peers.iter().filter(is_promising)
     }
 
@@ -360,9 +367,9 @@ impl StepBack {
             let mut working = self
                 .peers
                 .iter()
-                .filter(|it| !it.has_stepped_back && it.failing == FailingMessages::None);
+                .filter(|peer| !peer.has_stepped_back && peer.failing == FailingMessages::None);
             !self.is_needed(now)
-                && working.any(|peer| needed.iter().all(|it| peer.versions.contains(it)))
+                && working.any(|peer| needed.iter().all(|version| peer.versions.contains(version)))
         })
     }
 }

@@ -86,7 +86,7 @@ impl Awaited {
 
     /// `waited` is how long the message had been due.
     pub(crate) fn claimed(&mut self, message: Uuid, waited: Duration, now: Instant) {
-        let is_awaited = |it: &Write| it.written.message == Some(message);
+        let is_awaited = |write: &Write| write.written.message == Some(message);
         match self.writes.iter().position(is_awaited) {
             Some(position) => drop(self.writes.remove(position)),
             // Another replica's relay would have claimed so young a message itself. If that counted, replicas would keep taking each
@@ -104,8 +104,8 @@ impl Awaited {
     }
 
     pub(crate) fn next_poll(&self) -> Option<Instant> {
-        let first = self.writes.iter().find(|it| !it.is_polled);
-        let first = first.map(|it| it.at + FIRST_POLL);
+        let first = self.writes.iter().find(|write| !write.is_polled);
+        let first = first.map(|write| write.at + FIRST_POLL);
         let next = first.into_iter().chain(self.next_probe()).min()?;
         Some(
             self.polled_at
@@ -115,7 +115,7 @@ impl Awaited {
 
     /// One probe serves all writes that their first poll has missed, so only the schedule of the newest one counts.
     fn next_probe(&self) -> Option<Instant> {
-        let newest = self.writes.iter().rfind(|it| it.is_polled)?;
+        let newest = self.writes.iter().rfind(|write| write.is_polled)?;
         newest.polls().find(|at| Some(*at) > self.polled_at)
     }
 
@@ -132,7 +132,7 @@ impl Awaited {
             }
         }
         self.polled_at = Some(now);
-        self.writes.retain(|it| it.polls().any(|at| at > now));
+        self.writes.retain(|write| write.polls().any(|at| at > now));
         Some(if probes {
             Poll::Probe
         } else {

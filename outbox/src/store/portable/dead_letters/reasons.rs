@@ -76,7 +76,7 @@ pub(super) fn has_reason(error: &str, reason: &str) -> bool {
     let (wanted_fixed, wanted) = split(reason);
     fixed == wanted_fixed
         && (wanted.iter().zip(variables))
-            .all(|(wanted, it)| has_placeholders(wanted.text) || wanted.text == it.text)
+            .all(|(wanted, variable)| has_placeholders(wanted.text) || wanted.text == variable.text)
 }
 
 /// An id, a number or a placeholder in an error.
@@ -88,7 +88,8 @@ struct Variable<'t> {
 
 /// Takes the variables of texts that are otherwise equal, and puts placeholders where their differences do not matter.
 fn fold<'t>(texts: &[Vec<Variable<'t>>]) -> Vec<Vec<&'t str>> {
-    let values = |text: &Vec<Variable<'t>>| Vec::from_iter(text.iter().map(|it| it.text));
+    let values =
+        |text: &Vec<Variable<'t>>| Vec::from_iter(text.iter().map(|variable| variable.text));
     let mut folded = Vec::from_iter(texts.iter().map(values));
     let mut numbers = Vec::new();
     for at in 0..texts.first().map_or(0, Vec::len) {
@@ -142,7 +143,10 @@ fn word_at(text: &str) -> &str {
 /// The variable with which `text` begins, if any, judging by its form and by the fixed part before it.
 fn variable_at<'t>(text: &'t str, before: &str) -> Option<Variable<'t>> {
     let id = |text| Some(Variable { text, is_id: true });
-    if let Some(placeholder) = [ID, NUMBER].into_iter().find(|it| text.starts_with(it)) {
+    if let Some(placeholder) = [ID, NUMBER]
+        .into_iter()
+        .find(|placeholder| text.starts_with(placeholder))
+    {
         return id(placeholder);
     }
     if let Some(uuid) = text.get(..Hyphenated::LENGTH)
@@ -161,7 +165,11 @@ fn variable_at<'t>(text: &'t str, before: &str) -> Option<Variable<'t>> {
     let head = before.trim_end_matches(|c: char| !c.is_alphanumeric());
     let separator = &before[head.len()..];
     let label = &head[head.trim_end_matches(char::is_alphabetic).len()..];
-    let is_among = |labels: &str| labels.split(' ').any(|it| it.eq_ignore_ascii_case(label));
+    let is_among = |labels: &str| {
+        labels
+            .split(' ')
+            .any(|known| known.eq_ignore_ascii_case(label))
+    };
     if is_among(CODE_LABELS) || label.ends_with("Code") {
         return None;
     }
@@ -207,7 +215,7 @@ mod tests {
         let errors = Vec::from_iter(
             values
                 .into_iter()
-                .map(|it| error.replace('@', &it.to_string())),
+                .map(|value| error.replace('@', &value.to_string())),
         );
         let single = errors.iter().map(|error| DeadReason {
             topic: "a".to_owned(),
