@@ -12,7 +12,7 @@ use crate::{
         lane::{LANES, LaneKey},
         route::Queue,
     },
-    store::{self, DatabasePool, Entry, Restored, Restorer, Session, Target},
+    store::{self, DatabasePool, Entry, Recovered, Recoverer, Session, Target},
 };
 
 /// Maximum time to wait for one response from the database.
@@ -84,7 +84,7 @@ impl Outbox {
         let mut session = self.session(pool, topic).await?;
         let queues = self.queues(pool, topic).await?;
         for queue in &queues {
-            if let Err(error) = restore(&mut *session, queue.borrowed()).await {
+            if let Err(error) = recover(&mut *session, queue.borrowed()).await {
                 session.close().await;
                 return Err(error);
             }
@@ -194,11 +194,13 @@ impl DeadLetters {
 
 /// Makes the messages that crashed relays left in flight in a queue's lanes pending again. Fails if a relay may still be working
 /// on them.
-pub(super) async fn restore(session: &mut dyn Session, queue: Queue<&str>) -> Result<(), Error> {
+pub(super) async fn recover(session: &mut dyn Session, queue: Queue<&str>) -> Result<(), Error> {
     for lane in 0..LANES {
-        let restored = session.restore_lane(queue, lane, Restorer::passing()).await;
-        let restored = restored.context("checking for messages in flight")?;
-        if let Restored::Wait(wait) = restored {
+        let recovered = session
+            .recover_lane(queue, lane, Recoverer::passing())
+            .await;
+        let recovered = recovered.context("checking for messages in flight")?;
+        if let Recovered::Wait(wait) = recovered {
             return Err(Error::config(format!(
                 "a relay has messages of `{queue}` in flight; stop the relay or, if it was killed, try again in {} s",
                 wait.as_secs() + 1

@@ -90,7 +90,7 @@ pub(crate) use self::{
         group_claim::{GroupClaim, GroupMember, GroupRows},
         lanes::{
             BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes,
-            OrderedClaim, OrderedRow, Release, Restored, Restorer, Scan, Snapshot,
+            OrderedClaim, OrderedRow, Recovered, Recoverer, Release, Scan, Snapshot,
         },
         listed::{Awaited, ListedClaims, Listing},
         migrate::{Version, check_format, check_history, check_stopped, compatible},

@@ -26,8 +26,8 @@ use crate::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
         KeptLane, LaneId, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
         ListenerFactory, Listing, Migrated, MissingPrivileges, OrderedClaim, OrderedFanOut,
-        OrderedRow, Probe, Reclaimed, Release, Renewed, Restored, Restorer, ServerId, ServerStatus,
-        Session, Settlement, Settles, Store, Uses, Version, Watermark,
+        OrderedRow, Probe, Reclaimed, Recovered, Recoverer, Release, Renewed, ServerId,
+        ServerStatus, Session, Settlement, Settles, Store, Uses, Version, Watermark,
     },
 };
 
@@ -258,12 +258,12 @@ impl Lanes for RiggedSession {
         self.session.release_lanes(relay, lanes, release).await
     }
 
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        by: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error> {
-        self.session.restore_lanes(lanes, by).await
+        by: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error> {
+        self.session.recover_lanes(lanes, by).await
     }
 
     async fn blocked_keys(

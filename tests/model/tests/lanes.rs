@@ -64,7 +64,7 @@ fn treating_an_expired_lane_as_still_held_breaks_the_order() {
 #[test]
 fn restoring_a_lane_row_by_row_breaks_the_order() {
     found(
-        Fault::RestoredRowByRow,
+        Fault::RecoveredRowByRow,
         "none is done before those before it",
     );
 }
@@ -72,7 +72,7 @@ fn restoring_a_lane_row_by_row_breaks_the_order() {
 #[test]
 fn checking_leases_before_the_restore_statement_breaks_the_order() {
     found(
-        Fault::RestoredAfterALook,
+        Fault::RecoveredAfterALook,
         "none is done before those before it",
     );
 }
@@ -84,7 +84,7 @@ fn trusting_a_stale_check_of_a_key_breaks_the_order() {
 
 #[test]
 fn restoring_an_unwritten_row_with_its_token_breaks_the_order() {
-    let fault = Fault::RestoredWithToken;
+    let fault = Fault::RecoveredWithToken;
     let model = on_postgres(lanes(Some(fault)));
     search::found(model, fault, "none is done before those before it");
 }

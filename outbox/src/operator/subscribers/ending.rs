@@ -11,7 +11,7 @@ use crate::{
     error::Context as _,
     operator::{
         bulk::Work,
-        pass_over::{TIMEOUT, restore},
+        pass_over::{TIMEOUT, recover},
         retention::Step,
         standstill::{is_ordered, stand_still},
     },
@@ -175,9 +175,9 @@ impl Ending {
         let in_order = is_ordered(admin, topic).await?;
         if self.check().await? {
             let mut session = self.store.open(TIMEOUT.into()).await?;
-            let restored = restore(&mut *session, from).await;
+            let recovered = recover(&mut *session, from).await;
             session.close().await;
-            restored?;
+            recovered?;
         }
         if let Fate::HandedOver { to, since } = &mut self.fate {
             // Join before leaving. Otherwise neither subscriber would get the messages published in between.

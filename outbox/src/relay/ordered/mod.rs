@@ -13,7 +13,7 @@
 //! messages a peer may be better able to deliver. These are a lane's states in one relay (`Lane` in `holds/topic.rs`):
 //!
 //! ```text
-//!           acquire           restore          surplus or declined
+//!           acquire           recover          surplus or declined
 //!   Free ────────────► Taken ─────────► Held ──────────────────────► Leaving
 //!    ▲                   ▲                │                             │ nothing in flight:
 //!    │                   └─ a lease lost ─┘                             ▼ release
@@ -65,7 +65,7 @@
 //!    with no attempt used. The other keys of lane 5 continue.
 //! 3. Relay B starts, so A has more lanes than its quota. Lane 5 becomes `Leaving`, and A releases it when its other keys have finished
 //!    their rows in flight. Account 7 does not delay that.
-//! 4. B acquires the lane, finds nothing to restore, and reads the blocked keys from the table before its first claim.
+//! 4. B acquires the lane, finds nothing to recover, and reads the blocked keys from the table before its first claim.
 //! 5. At the time for the retry, B claims 2 and 3 from the queue, and delivers 2 in its second attempt, and then 3. The queue is now empty,
 //!    so the key's next message is delivered from the lane again.
 //!
@@ -90,7 +90,7 @@
 //! Each part owns its state, and uses only the parts above it in this list:
 //!
 //! * [`deliver`] runs the claimed rows of each key in order.
-//! * [`holds`] acquires, renews, restores and releases lanes. [`readers`] knows whether a topic is handled or fanned out.
+//! * [`holds`] acquires, renews, recovers and releases lanes. [`readers`] knows whether a topic is handled or fanned out.
 //!   [`blocked`] knows which keys wait behind a failed message. [`held_lanes`] bundles these three with the task's connection.
 //! * [`sizes`] decides how many rows a claim takes, and [`claim`] claims from the lanes and the blocked keys of one topic.
 //! * [`group`] claims for several topics at once, and from announced lanes.

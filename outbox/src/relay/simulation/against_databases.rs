@@ -20,7 +20,7 @@ use crate::{
     },
     store::{
         self, Claim, Claimed, FailureText, FanOut, KeptLane, LeaseId, Listing, OrderedClaim,
-        OrderedFanOut, Release, Restored, Restorer, Scan, Session, Settlement, Store, Verdict,
+        OrderedFanOut, Recovered, Recoverer, Release, Scan, Session, Settlement, Store, Verdict,
         Watermark,
         memory::{MemoryStore, Table},
     },
@@ -44,7 +44,7 @@ const ORDERED: [Queue; 3] = [
 struct Script {
     session: Box<dyn Session>,
     relay: Uuid,
-    /// The tokens with which the lanes were restored.
+    /// The tokens with which the lanes were recovered.
     tokens: BTreeMap<Queue, Uuid>,
     /// Claims that have not been settled. Some of them are lost.
     claims: Vec<(Queue, Uuid, Claimed)>,
@@ -190,20 +190,20 @@ impl Script {
         let answer = match (below(16), token) {
             (0..3, _) | (_, None) => {
                 let taken = session.take_lanes(self.relay, queue, &[lane], HOUR).await?;
-                let by = Restorer {
+                let by = Recoverer {
                     token: Uuid::new_v4(),
                     before: token.filter(|_| one_in(2)),
                 };
                 // The empty lane shows that the results keep their order.
                 let lanes = [(Queue::published("unused"), lane), (queue, lane)];
                 match session
-                    .restore_lanes(&lanes, &[Restorer::passing(), by])
+                    .recover_lanes(&lanes, &[Recoverer::passing(), by])
                     .await?[1]
                 {
-                    Restored::Wait(_) => format!("{taken:?} must wait"),
-                    Restored::Rows(rows) => {
+                    Recovered::Wait(_) => format!("{taken:?} must wait"),
+                    Recovered::Rows(rows) => {
                         self.tokens.insert(queue, by.token);
-                        format!("{taken:?} restored {rows}")
+                        format!("{taken:?} recovered {rows}")
                     }
                 }
             }

@@ -25,7 +25,7 @@ pub(crate) struct LaneStates {
 pub(crate) enum Stop {
     /// A row was released, and the rows behind it must not overtake it.
     Released = 1,
-    /// A lease or the lane was lost. Rows may still be marked as claimed in the table, so the lane must be restored.
+    /// A lease or the lane was lost. Rows may still be marked as claimed in the table, so the lane must be recovered.
     Lost = 2,
 }
 

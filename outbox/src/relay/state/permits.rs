@@ -4,7 +4,7 @@
 //! isolated run.
 //!
 //! A claim from a lane cannot tell in advance that a row is a suspect. That row moves to its key's queue, and is claimed again from there
-//! with `unsettled = 2`. Restoring a lane counts a third crash only for a row with that mark.
+//! with `unsettled = 2`. Recovering a lane counts a third crash only for a row with that mark.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

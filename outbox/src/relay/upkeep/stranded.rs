@@ -17,7 +17,7 @@ use crate::{
     },
     router::forwards::kept,
     row::{lane::LANES, route::Queue},
-    store::{Entry, Restored, Restorer, Signature, Wanted},
+    store::{Entry, Recovered, Recoverer, Signature, Wanted},
 };
 
 const DOING: &str = "looking for undeliverable messages";
@@ -170,9 +170,9 @@ async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error
             is_free = is_free
                 && matches!(
                     session
-                        .restore_lane(queue, lane, Restorer::passing())
+                        .recover_lane(queue, lane, Recoverer::passing())
                         .await?,
-                    Restored::Rows(_)
+                    Recovered::Rows(_)
                 );
         }
         let moved = if is_free {

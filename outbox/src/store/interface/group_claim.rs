@@ -43,7 +43,7 @@ pub(crate) struct GroupClaim {
 pub(crate) struct GroupMember {
     pub(crate) queue: Queue,
     pub(crate) versions: RangeInclusive<i32>,
-    /// The token with which its lanes were restored.
+    /// The token with which its lanes were recovered.
     #[cfg_attr(
         not(feature = "postgres"),
         expect(dead_code, reason = "only Postgres claims without writing rows")

@@ -91,27 +91,27 @@ pub(crate) trait Lanes: Send {
         self.release_lanes(relay, &lanes, Release::Surplus).await
     }
 
-    /// Restores lanes: returns the rows that earlier claims left in each lane and in its keys' queues to their positions in the order.
-    /// A lane's rows are restored at once, and none is restored while any of their leases is still valid. A locked row is an error.
+    /// Recovers lanes: returns the rows that earlier claims left in each lane and in its keys' queues to their positions in the order.
+    /// A lane's rows are recovered at once, and none is recovered while any of their leases is still valid. A locked row is an error.
     /// `by` and the result have one entry for each lane.
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        by: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error>;
+        by: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error>;
 
-    /// [`restore_lanes`](Self::restore_lanes) for one lane. A locked row becomes a wait, during which the relay serves its other lanes.
-    async fn restore_lane(
+    /// [`recover_lanes`](Self::recover_lanes) for one lane. A locked row becomes a wait, during which the relay serves its other lanes.
+    async fn recover_lane(
         &mut self,
         queue: Queue<&str>,
         lane: usize,
-        by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
-        match self.restore_lanes(&[(queue, lane)], &[by]).await {
+        by: Recoverer,
+    ) -> Result<Recovered, sqlx::Error> {
+        match self.recover_lanes(&[(queue, lane)], &[by]).await {
             Err(error) if crate::store::is_retryable(&error) => {
-                Ok(Restored::Wait(Duration::from_millis(500)))
+                Ok(Recovered::Wait(Duration::from_millis(500)))
             }
-            restored => restored?.pop().ok_or(sqlx::Error::RowNotFound),
+            recovered => recovered?.pop().ok_or(sqlx::Error::RowNotFound),
         }
     }
 
@@ -225,7 +225,7 @@ pub(crate) struct Snapshot {
 pub(crate) struct KeptLane {
     pub(crate) queue: Queue,
     pub(crate) lane: usize,
-    /// The token with which the lane was restored, or `None` until it has been restored.
+    /// The token with which the lane was recovered, or `None` until it has been recovered.
     #[cfg_attr(
         not(feature = "postgres"),
         expect(dead_code, reason = "only Postgres claims without writing rows")
@@ -239,21 +239,21 @@ impl KeptLane {
     }
 }
 
-/// Identifies the caller that restores a lane.
+/// Identifies the caller that recovers a lane.
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(
     not(feature = "postgres"),
     expect(dead_code, reason = "only Postgres claims without writing rows")
 )]
-pub(crate) struct Restorer {
-    /// A random token. Once the lane is restored, claims with an earlier token find nothing.
+pub(crate) struct Recoverer {
+    /// A random token. Once the lane is recovered, claims with an earlier token find nothing.
     pub(crate) token: Uuid,
     /// The token with which the caller held the lane earlier. None of the rows claimed under it is still in flight.
     pub(crate) before: Option<Uuid>,
 }
 
-impl Restorer {
-    /// A caller that restores a lane without holding it.
+impl Recoverer {
+    /// A caller that recovers a lane without holding it.
     pub(crate) fn passing() -> Self {
         Self {
             token: Uuid::new_v4(),
@@ -262,9 +262,9 @@ impl Restorer {
     }
 }
 
-/// The result of restoring a lane.
+/// The result of recovering a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Restored {
+pub(crate) enum Recovered {
     /// The number of rows that were returned to their positions.
     Rows(u64),
     /// Another relay may still be handling rows of the lane, for this long.
@@ -272,7 +272,7 @@ pub(crate) enum Restored {
 }
 
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
-impl Restored {
+impl Recovered {
     /// Reads the time left on the longest lease, and the number of claimed rows.
     pub(in crate::store) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(match row.maybe_age(0)?.filter(|wait| !wait.is_zero()) {
@@ -325,7 +325,7 @@ pub(crate) struct OrderedClaim {
     pub(crate) versions: RangeInclusive<i32>,
     /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.
     pub(crate) token: Uuid,
-    /// The token with which the lanes were restored.
+    /// The token with which the lanes were recovered.
     #[cfg_attr(
         not(feature = "postgres"),
         expect(dead_code, reason = "only Postgres claims without writing rows")

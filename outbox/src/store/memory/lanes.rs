@@ -13,7 +13,7 @@ use crate::{
     row::{lane::LANES, route::Queue},
     store::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneOverview,
-        LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Release, Restored, Restorer,
+        LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Recovered, Recoverer, Release,
         Snapshot, WatchedQueue, interface::claim::BytesLeft,
     },
 };
@@ -204,7 +204,7 @@ impl Table {
         Ok(rows.collect())
     }
 
-    fn restore(&mut self, queue: Queue<&str>, number: usize, by: Restorer) -> Restored {
+    fn recover(&mut self, queue: Queue<&str>, number: usize, by: Recoverer) -> Recovered {
         let lane = self.lane(queue, number).clone();
         let mut rows = self.of(queue);
         rows.retain(|row| {
@@ -212,7 +212,7 @@ impl Table {
                 && (row.unsettled > 0 || (row.is_unwritten() && lane.in_flight.contains(&row.id)))
         });
         if rows.iter().any(|row| row.is_locked) {
-            return Restored::Wait(Duration::from_millis(500));
+            return Recovered::Wait(Duration::from_millis(500));
         }
         let leases = rows.iter().filter_map(|row| {
             if row.is_unwritten() {
@@ -222,7 +222,7 @@ impl Table {
             }
         });
         if let Some(until) = leases.max().filter(|until| *until > self.now) {
-            return Restored::Wait(until.since(self.now));
+            return Recovered::Wait(until.since(self.now));
         }
         let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
         for id in &ids {
@@ -235,7 +235,7 @@ impl Table {
         let lane = self.lane(queue, number);
         lane.token = Some(by.token);
         lane.in_flight = Vec::new();
-        Restored::Rows(ids.len() as u64)
+        Recovered::Rows(ids.len() as u64)
     }
 }
 
@@ -303,16 +303,16 @@ impl Lanes for Connected {
         .await
     }
 
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        by: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error> {
+        by: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error> {
         self.run(|table| {
             lanes
                 .iter()
                 .zip(by)
-                .map(|(&(queue, lane), by)| table.restore(queue, lane, *by))
+                .map(|(&(queue, lane), by)| table.recover(queue, lane, *by))
                 .collect()
         })
         .await

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer,
+        OrderedClaim, OrderedRow, Prepared, Recovered, Recoverer, Release,
         interface::lanes::listed_lanes, micros, retry::retry, row::Columns as _, sql::statements,
     },
     ended,
@@ -28,7 +28,7 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, leave, survey, heads, lines, key_routes, all_routes, live, restore, free_expired, group, unmerged, due,
+    holders, take, keep, leave, survey, heads, lines, key_routes, all_routes, live, recover, free_expired, group, unmerged, due,
     lock, unsorted, spread,
 );
 
@@ -87,11 +87,11 @@ impl Lanes for Connected {
         )
     }
 
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        _: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error> {
+        _: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut queues: Vec<_> = lanes.iter().map(|(queue, _)| *queue).collect();
         queues.dedup();
@@ -103,8 +103,8 @@ impl Lanes for Connected {
         let (_, mut routes) = survey_queues(&outbox, self.connection(), &parts, None).await?;
         routes.extend(of_keys.iter().map(Route::borrowed));
         let mut tx = self.begin().await?;
-        let restored = restore(&outbox, &mut tx, lanes, routes).await;
-        ended(tx, restored).await
+        let recovered = recover(&outbox, &mut tx, lanes, routes).await;
+        ended(tx, recovered).await
     }
 
     async fn blocked_keys(
@@ -248,12 +248,12 @@ impl Connected {
 }
 
 /// `routes` must cover all rows of the lanes, and may include those of other lanes.
-async fn restore(
+async fn recover(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
     lanes: &[LaneId<'_>],
     mut routes: Vec<Route<&str>>,
-) -> Result<Vec<Restored>, sqlx::Error> {
+) -> Result<Vec<Recovered>, sqlx::Error> {
     let statements = &outbox.mysql().lanes;
     let mut lane_of = Vec::new();
     routes.retain(|route| {
@@ -273,15 +273,15 @@ async fn restore(
     let mut expired = Vec::new();
     for (longest, rows) in claimed {
         if longest.is_zero() {
-            results.push(Restored::Rows(rows.len() as u64));
+            results.push(Recovered::Rows(rows.len() as u64));
             expired.extend(rows);
         } else {
-            results.push(Restored::Wait(longest));
+            results.push(Recovered::Wait(longest));
         }
     }
     if !expired.is_empty() {
-        let restore = super::query(&statements.restore).bind(Value::from(expired).to_string());
-        restore.execute(tx).await?;
+        let recover = super::query(&statements.recover).bind(Value::from(expired).to_string());
+        recover.execute(tx).await?;
     }
     Ok(results)
 }
@@ -300,8 +300,8 @@ async fn spread(
         // A relay that delivers the topic without an order may have left rows unsettled.
         let has_expired = head.maybe_time(1)?.is_some_and(|at| at <= probe.now);
         if has_expired {
-            let restore = super::query(&statements.free_expired).bind_route(route);
-            restore.execute(&mut *tx).await?;
+            let recover = super::query(&statements.free_expired).bind_route(route);
+            recover.execute(&mut *tx).await?;
         } else if head.maybe_time(0)?.is_none() {
             continue;
         }

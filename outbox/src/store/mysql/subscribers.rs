@@ -99,8 +99,8 @@ async fn next(
         return Ok(None);
     };
     if fan_out.expired {
-        let restore = super::query(&statements.lanes.free_expired).bind_route(&route);
-        messages += restore.execute(tx).await?.rows_affected();
+        let recover = super::query(&statements.lanes.free_expired).bind_route(&route);
+        messages += recover.execute(tx).await?.rows_affected();
     }
     Ok(Some(messages))
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Prepared, Release, Restored, Restorer,
+        OrderedClaim, OrderedRow, Prepared, Recovered, Recoverer, Release,
         interface::lanes::positions, micros, row::Columns as _, sql::statements,
     },
     Query,
@@ -21,7 +21,7 @@ use crate::row::{
     route::{Queue, lane_column},
 };
 
-statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired);
+statements!("sql/lanes.sql": take, keep, leave, recover, lines, free_expired);
 
 /// Binds two parameters: `topic` and `subscriber`.
 pub(super) fn of_queue(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>) -> Query {
@@ -93,15 +93,15 @@ impl Lanes for Connected {
         self.run_all(statements).await.map(drop)
     }
 
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        by: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error> {
-        let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.restore, lanes)
+        by: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error> {
+        let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.recover, lanes)
             .bind(column(by, |by| by.token))
             .bind(column(by, |by| by.before));
-        self.run(query).await?.iter().map(Restored::read).collect()
+        self.run(query).await?.iter().map(Recovered::read).collect()
     }
 
     async fn blocked_keys(

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Release, Restored, Restorer,
+        OrderedClaim, OrderedRow, Recovered, Recoverer, Release,
         interface::lanes::{listed_lanes, positions},
         portable::routes::queues_json,
         row::Columns as _,
@@ -25,7 +25,7 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    take, keep, leave, live, free_expired, restore, lines, probe, held, group, unmerged, due, claim, claimed,
+    take, keep, leave, live, free_expired, recover, lines, probe, held, group, unmerged, due, claim, claimed,
     claimed_at_once, unsorted, spread,
 );
 
@@ -71,11 +71,11 @@ impl Lanes for Connected {
         self.write(query).await.map(drop)
     }
 
-    async fn restore_lanes(
+    async fn recover_lanes(
         &mut self,
         lanes: &[LaneId<'_>],
-        _: &[Restorer],
-    ) -> Result<Vec<Restored>, sqlx::Error> {
+        _: &[Recoverer],
+    ) -> Result<Vec<Recovered>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let statements = &outbox.sqlite().lanes;
         let write_lock = Arc::clone(&self.write_lock);
@@ -86,12 +86,12 @@ impl Lanes for Connected {
         let mut results = Vec::new();
         let mut expired = Vec::new();
         for (row, lane) in live.fetch_all(&mut *tx).await?.iter().zip(lanes) {
-            let restored = Restored::read(row)?;
-            expired.extend(matches!(restored, Restored::Rows(1..)).then_some(*lane));
-            results.push(restored);
+            let recovered = Recovered::read(row)?;
+            expired.extend(matches!(recovered, Recovered::Rows(1..)).then_some(*lane));
+            results.push(recovered);
         }
-        let restore = super::query(&statements.restore).bind(listed_lanes(&expired));
-        restore.execute(&mut *tx).await?;
+        let recover = super::query(&statements.recover).bind(listed_lanes(&expired));
+        recover.execute(&mut *tx).await?;
         tx.commit().await?;
         Ok(results)
     }

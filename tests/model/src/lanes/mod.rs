@@ -34,14 +34,14 @@ pub struct Lanes {
 pub enum Fault {
     /// A relay that takes a lane again continues as if no other relay had held it in between.
     HeldAgainIsKept,
-    /// The previous holder's rows are restored one at a time, as their leases expire.
-    RestoredRowByRow,
-    /// One statement checks the leases, and a later statement restores the rows.
-    RestoredAfterALook,
+    /// The previous holder's rows are recovered one at a time, as their leases expire.
+    RecoveredRowByRow,
+    /// One statement checks the leases, and a later statement recovers the rows.
+    RecoveredAfterALook,
     /// The table's answer about a blocked key is trusted, although the key had rows in flight when the query was sent.
     OldLookCounts,
-    /// A restore leaves an unwritten row with the token from its publish, which the previous holder also has.
-    RestoredWithToken,
+    /// A recovery leaves an unwritten row with the token from its publish, which the previous holder also has.
+    RecoveredWithToken,
     /// A release only removes an unwritten row from the lane's list. If it is sent again, it also matches the next holder's claim.
     ReleasedWithToken,
     /// A claim lists only its own rows in the lane's row, and leaves out the rows that were already in flight.
@@ -57,7 +57,7 @@ pub enum Action {
     LoseLane,
     Take(usize),
     Keep(usize),
-    Restore(usize),
+    Recover(usize),
     Look(usize),
     /// The claiming task continues with its pending query.
     Go(usize),
@@ -139,7 +139,7 @@ impl Lanes {
                 Action::BeginAnew(at),
                 Action::Keep(at),
                 Action::Take(at),
-                Action::Restore(at),
+                Action::Recover(at),
                 Action::Start(at),
                 Action::End(at, Outcome::Delivered),
                 claim(true),
@@ -190,7 +190,7 @@ impl Model for Lanes {
             actions.extend([
                 Action::Take(at),
                 Action::Keep(at),
-                Action::Restore(at),
+                Action::Recover(at),
                 Action::Look(at),
                 Action::Go(at),
                 Action::BeginAnew(at),

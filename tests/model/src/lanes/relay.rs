@@ -34,7 +34,7 @@ pub(super) enum LaneToken {
 pub(super) enum Lane {
     #[default]
     Free,
-    /// The previous holder's rows have not been restored yet.
+    /// The previous holder's rows have not been recovered yet.
     Taken,
     Held,
 }
@@ -52,7 +52,7 @@ pub(super) enum Step {
         found: Option<HeldUp>,
     },
     /// The task has found that no lease is still valid.
-    Restores,
+    Recovers,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -25,7 +25,7 @@ impl World {
         self.is_lane_leased = true;
     }
 
-    /// Whether the lane's lease keeps this relay from restoring the lane.
+    /// Whether the lane's lease keeps this relay from recovering the lane.
     pub(super) fn waits_for_lane_lease(&self, at: usize) -> bool {
         self.is_lane_leased
             && self.relays[at].lane_token != LaneToken::Previous
@@ -33,21 +33,21 @@ impl World {
     }
 
     /// Clears the tokens of the listed rows, and stores this relay's token in the lane's row. Returns whether any row was listed.
-    pub(super) fn restore_unwritten(&mut self, at: usize, fault: Option<Fault>) -> bool {
-        let mut restored = false;
+    pub(super) fn recover_unwritten(&mut self, at: usize, fault: Option<Fault>) -> bool {
+        let mut recovered = false;
         for row in self.rows.iter_mut().filter(|row| row.state == LISTED) {
             row.state = match fault {
-                Some(Fault::RestoredWithToken) => State::Unwritten { listed: false },
+                Some(Fault::RecoveredWithToken) => State::Unwritten { listed: false },
                 _ => State::Pending,
             };
-            restored = true;
+            recovered = true;
         }
         for relay in &mut self.relays {
             relay.lane_token = LaneToken::Foreign;
         }
         self.relays[at].lane_token = LaneToken::Current;
         self.is_lane_leased = false;
-        restored
+        recovered
     }
 
     pub(super) fn renew_unwritten(&mut self, at: usize, message: usize) {

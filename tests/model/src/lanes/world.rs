@@ -114,25 +114,25 @@ impl World {
         }
     }
 
-    /// Whether this relay has to wait for a lease before it restores the lane.
+    /// Whether this relay has to wait for a lease before it recovers the lane.
     fn is_leased(&self, at: usize) -> bool {
         let lasts = |row: &Row| matches!(row.state, State::Claimed { expired: false, .. });
         self.rows.iter().any(lasts) || self.waits_for_lane_lease(at)
     }
 
-    /// Restores the previous holder's rows. Returns `None` while a lease is valid, and otherwise whether any row was restored.
-    fn restore(&mut self, at: usize, is_asked: bool, fault: Option<Fault>) -> Option<bool> {
+    /// Recovers the previous holder's rows. Returns `None` while a lease is valid, and otherwise whether any row was recovered.
+    fn recover(&mut self, at: usize, is_asked: bool, fault: Option<Fault>) -> Option<bool> {
         if is_asked && self.is_leased(at) {
             return None;
         }
-        let mut restored = self.is_postgres && self.restore_unwritten(at, fault);
+        let mut recovered = self.is_postgres && self.recover_unwritten(at, fault);
         for row in &mut self.rows {
             if matches!(row.state, State::Claimed { expired: true, .. }) {
                 row.state = State::Pending;
-                restored = true;
+                recovered = true;
             }
         }
-        Some(restored)
+        Some(recovered)
     }
 
     fn claim(&mut self, relay: usize, from_line: bool, limit: usize) -> Vec<Claim> {
@@ -247,18 +247,18 @@ impl World {
                 }
                 relay.step = Step::None;
             }
-            Step::Restores => {
+            Step::Recovers => {
                 self.relays[at].step = Step::None;
-                let restored = self.restore(at, false, fault);
-                self.restored(at, restored);
+                let recovered = self.recover(at, false, fault);
+                self.recovered(at, recovered);
             }
         }
         true
     }
 
-    fn restored(&mut self, at: usize, restored: Option<bool>) {
+    fn recovered(&mut self, at: usize, recovered: Option<bool>) {
         let relay = &mut self.relays[at];
-        if restored == Some(false) {
+        if recovered == Some(false) {
             relay.lane = Lane::Held;
             relay.step = Step::Looks {
                 was_busy: relay.is_busy(),
@@ -327,7 +327,7 @@ impl World {
             Action::Go(at) => self.go(at, fault),
             Action::Take(at)
             | Action::Keep(at)
-            | Action::Restore(at)
+            | Action::Recover(at)
             | Action::Look(at)
             | Action::BeginAnew(at)
             | Action::Claim { relay: at, .. } => {
@@ -399,16 +399,17 @@ impl World {
                     relay.lane = Lane::Taken;
                 }
             }
-            Action::Restore(_) if relay.lane == Lane::Taken => {
-                if fault == Some(Fault::RestoredAfterALook) {
+            Action::Recover(_) if relay.lane == Lane::Taken => {
+                if fault == Some(Fault::RecoveredAfterALook) {
                     if self.is_leased(at) {
                         return false;
                     }
-                    self.relays[at].step = Step::Restores;
+                    self.relays[at].step = Step::Recovers;
                 } else {
-                    let restored = self.restore(at, fault != Some(Fault::RestoredRowByRow), fault);
-                    self.restored(at, restored);
-                    return restored.is_some();
+                    let recovered =
+                        self.recover(at, fault != Some(Fault::RecoveredRowByRow), fault);
+                    self.recovered(at, recovered);
+                    return recovered.is_some();
                 }
             }
             Action::Look(_) if relay.lane == Lane::Held => {

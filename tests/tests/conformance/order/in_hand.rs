@@ -190,10 +190,10 @@ async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     change(&db, &["a"], 1..=1).await;
     eventually(LONG, async || judge.count(), |count| *count == 1).await;
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
-    // Otherwise the statement that waits for the lock below may be the one that restores a lane, instead of the claim. The
+    // Otherwise the statement that waits for the lock below may be the one that recovers a lane, instead of the claim. The
     // router has two ordered topics.
-    let restored = "SELECT count(fencing_token) FROM outbox_lanes";
-    eventually(LONG, || db.scalar(restored), |lanes| *lanes == 2 * 16).await;
+    let recovered = "SELECT count(fencing_token) FROM outbox_lanes";
+    eventually(LONG, || db.scalar(recovered), |lanes| *lanes == 2 * 16).await;
     let mut erases = db.begin().await;
     // Do what an operator's erase does.
     erases
@@ -224,8 +224,8 @@ async fn erase_from_one_of_two_lanes(db: Db, released: &str) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge).spawn();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
-    let restored = "SELECT count(fencing_token) FROM outbox_lanes";
-    eventually(LONG, || db.scalar(restored), |lanes| *lanes == 2 * 16).await;
+    let recovered = "SELECT count(fencing_token) FROM outbox_lanes";
+    eventually(LONG, || db.scalar(recovered), |lanes| *lanes == 2 * 16).await;
     let mut erases = db.begin().await;
     erases
         .execute(&format!(

@@ -83,7 +83,7 @@ ordered_topics! {
     Eighth eighth "far.eighth";
 }
 
-/// Restoring 128 lanes across this distance takes more than twice as long as a hold lasts.
+/// Recovering 128 lanes across this distance takes more than twice as long as a hold lasts.
 async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
     let (distant, proxy) = db.behind_a_proxy().await;
     let relay = relay!(distant, MANY_TOPICS, (); lease(secs(4)));
@@ -328,7 +328,7 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge; lease(secs(60)));
     let relay = if by_lane {
-        // Renew after the relay has taken the lane, but before it restores the lane. An earlier renewal would block taking the lane.
+        // Renew after the relay has taken the lane, but before it recovers the lane. An earlier renewal would block taking the lane.
         let mut barrier = db.begin().await;
         barrier.execute("LOCK outbox IN SHARE MODE").await;
         let relay = relay.spawn();
@@ -349,7 +349,7 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
         let renewed = format!("UPDATE outbox SET leased_until = {ahead} WHERE id = {last}");
         assert_eq!(renewal.execute(&renewed).await, 1);
         let relay = relay.spawn();
-        // The relay delivers from another lane only after it has tried to restore this one.
+        // The relay delivers from another lane only after it has tried to recover this one.
         eventually(LONG, async || judge.count(), |count| *count > 0).await;
         relay
     };

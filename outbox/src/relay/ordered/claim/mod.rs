@@ -2,7 +2,7 @@
 //!
 //! On Postgres, a row in a lane is normally inserted once, deleted once, and never updated. Its publisher gives it a fencing token. A
 //! claim only reads such an *unwritten* row, which stays `pending`, and records its id and its lease in the lane's row in
-//! `outbox_lanes`. When the next holder restores the lane, it clears the tokens of the listed rows that still exist, and counts one
+//! `outbox_lanes`. When the next holder recovers the lane, it clears the tokens of the listed rows that still exist, and counts one
 //! attempt for each. A late settle from the previous holder then matches no row. Rows without a token are claimed by an ordinary UPDATE.
 //!
 //! An UPDATE of each row would be simpler, but it writes a new version of the row and of its index entries, which is more than half of

@@ -38,8 +38,8 @@ impl GroupClaims {
             .all(|topic| claims.served(*topic).limiter.is_sibling_of(first))
     }
 
-    /// Whether the lane should wait for a topic in which it is being restored, as the lane of one topic would. Rows that went ahead would
-    /// block their keys, which is slow to undo. The wait ends after a lease, because a locked row can delay a restore indefinitely.
+    /// Whether the lane should wait for a topic in which it is being recovered, as the lane of one topic would. Rows that went ahead would
+    /// block their keys, which is slow to undo. The wait ends after a lease, because a locked row can delay a recovery indefinitely.
     pub(super) fn is_recovering(
         &mut self,
         held: &HeldLanes<'_>,

@@ -47,7 +47,7 @@ pub(super) struct Group {
     expects_few_from: Instant,
     load: Arc<GroupLoad>,
     prefetch: [LanePrefetch; LANES],
-    /// Since when each lane has been waiting for a restore or a restart in one of the topics.
+    /// Since when each lane has been waiting for a recovery or a restart in one of the topics.
     recovering_since: [Option<Instant>; LANES],
     /// Since when each lane has had no room.
     full_since: [Option<Instant>; LANES],

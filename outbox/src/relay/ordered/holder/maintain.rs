@@ -1,4 +1,4 @@
-//! Acquires, restores and releases the lanes of all topics together, so that a start, a poll or a stop takes a fixed number of statements.
+//! Acquires, recovers and releases the lanes of all topics together, so that a start, a poll or a stop takes a fixed number of statements.
 //!
 //! After a failure, each topic repeats the work by itself, which confines the failure to the topic that causes it.
 
@@ -82,7 +82,7 @@ impl LaneHolder<'_> {
             holds.rebalance(connection, &topics, &facts).await?;
         }
         self.held.renew().await?;
-        let step = self.restore(&topics).await?;
+        let step = self.recover_lanes(&topics).await?;
         self.held.renew().await?;
         if step == Step::Again && topics.len() > 1 && self.run.mode == Mode::Serve {
             self.read_overview(true).await?;
@@ -139,7 +139,7 @@ impl LaneHolder<'_> {
         Ok(())
     }
 
-    async fn restore(&mut self, topics: &[usize]) -> Result<Step, Error> {
+    async fn recover_lanes(&mut self, topics: &[usize]) -> Result<Step, Error> {
         let HeldLanes {
             connection,
             holds,
@@ -147,7 +147,7 @@ impl LaneHolder<'_> {
             ..
         } = &mut self.held;
         let mut changed = Vec::new();
-        let step = holds.restore(connection, topics, &mut changed).await;
+        let step = holds.recover(connection, topics, &mut changed).await;
         // Even after a failure, the blocked keys of these lanes are listed before the next claim.
         for (topic, lane) in changed {
             blocked.topics[topic].require_listing();

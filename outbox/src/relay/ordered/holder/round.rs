@@ -171,7 +171,7 @@ impl LaneHolder<'_> {
         let state = &self.claims.ordered.topics[topic];
         state.forget_postponed();
         self.held.renew().await?;
-        let restored = if is_maintained {
+        let recovered = if is_maintained {
             Step::Idle(None)
         } else {
             Box::pin(self.maintain(&[topic], is_poll)).await?
@@ -187,9 +187,9 @@ impl LaneHolder<'_> {
             return Ok(Step::Idle(None));
         }
         if self.round == RoundKind::OutOfTurn {
-            return Ok(restored);
+            return Ok(recovered);
         }
-        let step = restored.and(claims.claim_due(held, topic).await?);
+        let step = recovered.and(claims.claim_due(held, topic).await?);
         let is_idle = matches!(step, Step::Idle(_))
             && claims.topics[topic].claimed_by != ClaimedBy::Single
             && state.is_empty();

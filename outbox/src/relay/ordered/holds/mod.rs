@@ -1,8 +1,8 @@
 //! Holds lanes. Relays coordinate them only through the table.
 //!
-//! After acquiring a lane, a relay first *restores* it: it waits until the previous holder's leases have expired, and makes the rows
+//! After acquiring a lane, a relay first *recovers* it: it waits until the previous holder's leases have expired, and makes the rows
 //! that were left claimed pending again. Whenever the relay cannot be sure of a lane's state, for example after it lost a lease, it
-//! *restarts* the lane by restoring it in the same way.
+//! *restarts* the lane by recovering it in the same way.
 //!
 //! The wait stops all keys of the lane for up to a lease, although only a few may have been in flight. But an expired hold does not prove
 //! that the previous holder has stopped: it may only be cut off from the database, and its handlers may run until their leases end. A new
@@ -11,8 +11,8 @@
 
 pub(super) mod balance;
 mod quota;
+mod recover;
 mod renew;
-mod restore;
 pub(super) mod topic;
 
 use std::time::Duration;

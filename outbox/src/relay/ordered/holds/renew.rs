@@ -31,7 +31,7 @@ impl Holds<'_> {
             ours.map(|(number, lane)| KeptLane {
                 queue: ordered.queue,
                 lane: number,
-                token: holding.restored_with[number].filter(|_| lane.is_in_order()),
+                token: holding.recovered_with[number].filter(|_| lane.is_in_order()),
             })
         });
         ours.collect()

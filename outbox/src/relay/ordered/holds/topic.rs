@@ -9,7 +9,7 @@ use super::quota::LaneQuota;
 use crate::{
     relay::scheduler::step_back::LaneStance,
     row::lane::LANES,
-    store::{LaneOverview, Restored},
+    store::{LaneOverview, Recovered},
 };
 
 /// After this many polls, a relay acquires a surplus lane even beyond its quota, because no other relay seems to want it.
@@ -24,10 +24,10 @@ const HELD_FOR: u32 = 2;
 
 pub(super) struct TopicHolds {
     pub(super) lanes: [Lane; LANES],
-    /// The token under which the relay restores and holds lanes.
+    /// The token under which the relay recovers and holds lanes.
     pub(super) token: Uuid,
-    /// The token with which the relay last restored each lane.
-    pub(super) restored_with: [Option<Uuid>; LANES],
+    /// The token with which the relay last recovered each lane.
+    pub(super) recovered_with: [Option<Uuid>; LANES],
     /// For each lane, the time by which the other relays will have seen that this one holds it.
     seen_held_at: [Instant; LANES],
     pub(super) quota: LaneQuota,
@@ -42,7 +42,7 @@ pub(in crate::relay::ordered) enum Lane {
     Free,
     /// Released by this relay or another one, no later than this time. The relay leaves it to the others for a while.
     Released(Instant),
-    /// Acquired but not yet restored. The next attempt to restore it is not before this time.
+    /// Acquired but not yet recovered. The next attempt to recover it is not before this time.
     Taken(Instant),
     Held,
     /// A surplus or declined lane. It is not released while any of its rows are in flight.
@@ -72,7 +72,7 @@ impl TopicHolds {
         Self {
             lanes: [Lane::Free; LANES],
             token: Uuid::new_v4(),
-            restored_with: [None; LANES],
+            recovered_with: [None; LANES],
             seen_held_at: [Instant::now(); LANES],
             quota: LaneQuota::of(0, 1, 0),
             keeps_surplus_until: Instant::now(),
@@ -86,16 +86,16 @@ impl TopicHolds {
         self.seen_held_at[lane] = now + HELD_FOR * poll;
     }
 
-    /// Records the result of restoring a lane with the current token.
-    pub(super) fn restored(&mut self, lane: usize, restored: Restored) {
-        if let Restored::Rows(_) = restored {
-            self.restored_with[lane] = Some(self.token);
+    /// Records the result of recovering a lane with the current token.
+    pub(super) fn recovered(&mut self, lane: usize, recovered: Recovered) {
+        if let Recovered::Rows(_) = recovered {
+            self.recovered_with[lane] = Some(self.token);
         }
-        self.lanes[lane] = match restored {
-            Restored::Rows(0) => Lane::Held,
-            // A row is skipped if a relay is renewing its lease at that moment, so repeat until no row is left to restore.
-            Restored::Rows(_) => Lane::Taken(Instant::now()),
-            Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
+        self.lanes[lane] = match recovered {
+            Recovered::Rows(0) => Lane::Held,
+            // A row is skipped if a relay is renewing its lease at that moment, so repeat until no row is left to recover.
+            Recovered::Rows(_) => Lane::Taken(Instant::now()),
+            Recovered::Wait(wait) => Lane::Taken(Instant::now() + wait),
         };
     }
 

@@ -95,7 +95,7 @@ SELECT /*+ MAX_EXECUTION_TIME(500) */ {{route_of(o)}} FROM `outbox` AS o FORCE I
 
 -- name: live
 -- Binds a JSON array of routes. Returns the time left on each lease, the position of its route, the row's id, and whether the row gets
--- its attempt back. Locks the rows, so that none is renewed or settled while others are restored.
+-- its attempt back. Locks the rows, so that none is renewed or settled while others are recovered.
 -- Does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
@@ -110,7 +110,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
     AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'leased')
 FOR UPDATE /*!80001 OF o */ NOWAIT;
 
--- name: restore
+-- name: recover
 -- Binds a JSON array of `[id, attempts to give back]`, for rows that `live` has locked.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', refund INT PATH '$[1]')) AS expired
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(expired.id)
@@ -125,7 +125,7 @@ WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND 
     AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
 
 -- name: mark_isolated
--- Records that the isolated run of a claimed row begins, so that `restore` counts a crash.
+-- Records that the isolated run of a claimed row begins, so that `recover` counts a crash.
 UPDATE `outbox` FORCE INDEX (PRIMARY) SET unsettled = 2 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing';
 
 -- name: group

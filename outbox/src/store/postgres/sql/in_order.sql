@@ -34,7 +34,7 @@ ORDER BY scanned.n;
 
 -- name: places
 -- The common start of the statements that take the next rows. $3 to $5 list the places to read, each a lane or a key's queue: the
--- lane, the blocked key and the limit. $7 is the relay, and $8 the token with which it restored the lanes. The lanes are locked in
+-- lane, the blocked key and the limit. $7 is the relay, and $8 the token with which it recovered the lanes. The lanes are locked in
 -- order, so that two statements cannot deadlock.
 --
 -- A transaction that changes a lane's rows without holding the lane also changes `held_until`. These statements may still see the

@@ -14,7 +14,7 @@ WHERE l.holder = excluded.holder OR l.held_until <= statement_timestamp()
 RETURNING l.topic, l.subscriber, l.lane;
 
 -- name: keep
--- $4 holds the tokens of the lanes that this relay has restored. If a token differs, someone else has restored that lane in the
+-- $4 holds the tokens of the lanes that this relay has recovered. If a token differs, someone else has recovered that lane in the
 -- meantime, and this relay has lost it. Returns positions in the arrays, counted from 0. Comparing the topic with an array makes
 -- the planner look up each lane separately.
 UPDATE "public"."outbox_lanes" AS l
@@ -30,11 +30,11 @@ UPDATE "public"."outbox_lanes" AS l SET held_until = timestamptz 'epoch', holder
 FROM unnest($1::text[], $2::text[], $3::smallint[]) AS asked (topic, subscriber, lane)
 WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $4;
 
--- name: restore
+-- name: recover
 -- Makes the in-flight rows of the lanes $3 and of their keys' queues wait again, and gives the lanes the tokens $4. For each lane,
 -- returns the time left on the longest lease, and the number of such rows.
 --
--- All rows are locked first, so that none is renewed or settled while others are restored. Looking them up by id locks them in the
+-- All rows are locked first, so that none is renewed or settled while others are recovered. Looking them up by id locks them in the
 -- same order as a settle does. The outer conditions match no index, which forces that lookup.
 --
 -- A claim whose reply was lost can commit while this statement waits for the lane. The snapshot lacks its changes, but `leased_until`
@@ -43,7 +43,7 @@ WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subs
 -- The statement does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
 --
 -- An unwritten row was in flight if the lane's row lists it in `in_flight`. The lane's lease applies to such rows, unless the caller
--- itself held the lane with token $5 and has nothing in flight. Restored rows have no token, so a late settle matches none of them.
+-- itself held the lane with token $5 and has nothing in flight. Recovered rows have no token, so a late settle matches none of them.
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
 -- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
@@ -70,7 +70,7 @@ WITH found AS MATERIALIZED (
                 AND o.state || '' IN ('pending', 'processing') AND (o.unsettled + 0 > 0 OR o.fencing_token IS NOT NULL)
                 AND ((o.topic || '') COLLATE "C", o.subscriber || '', o.lane + 0) = (asked.topic, asked.subscriber, asked.lane)
             FOR UPDATE NOWAIT) AS locked) AS left_over
-), restored AS (
+), recovered AS (
     UPDATE "public"."outbox" AS o
     SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
         attempts = CASE WHEN o.lane > 0 AND o.unsettled = 1 THEN o.attempts - (o.attempts - 3 = {{last_failed_attempt}})::int
@@ -84,7 +84,7 @@ WITH found AS MATERIALIZED (
 SELECT (extract(epoch FROM until - statement_timestamp()) * 1000000)::bigint, coalesce(cardinality(ids), 0)::bigint FROM found ORDER BY n;
 
 -- name: mark_isolated
--- Records that the isolated run of a claimed row begins, so that `restore` counts a crash. `state || ''` forces a lookup by id.
+-- Records that the isolated run of a claimed row begins, so that `recover` counts a crash. `state || ''` forces a lookup by id.
 UPDATE "public"."outbox" SET unsettled = 2 WHERE id = $1 AND fencing_token = $2 AND state || '' = 'processing';
 
 -- name: lines

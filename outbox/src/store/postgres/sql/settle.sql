@@ -26,7 +26,7 @@ WITH held AS MATERIALIZED (
 SELECT held.id, held.fencing_token, held.id IN (SELECT id FROM moved), held.is_unwritten FROM held;
 
 -- name: renew_lanes
--- Renews unwritten rows, whose lease is stored in their lane's row. A lane is left out if someone has restored it concurrently, which
+-- Renews unwritten rows, whose lease is stored in their lane's row. A lane is left out if someone has recovered it concurrently, which
 -- changes its token. `state || ''` matches no partial index, which forces a lookup by id.
 WITH held AS MATERIALIZED (
     SELECT o.id, o.fencing_token, o.topic, o.subscriber, o.lane FROM "public"."outbox" AS o

@@ -40,7 +40,7 @@ GROUP BY asked.key ORDER BY asked.key;
 UPDATE "main"."outbox" INDEXED BY "outbox_leases" SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing') AND leased_until <= {{now}};
 
--- name: restore
+-- name: recover
 -- Makes the claimed rows of the listed lanes pending again. `live` must have found no lease in them, in the same transaction.
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
@@ -52,7 +52,7 @@ WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM 
     AND unsettled > 0 AND state IN ('pending', 'processing');
 
 -- name: mark_isolated
--- Records that the isolated run of a claimed row begins, so that `restore` counts a crash.
+-- Records that the isolated run of a claimed row begins, so that `recover` counts a crash.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET unsettled = 2
 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing';
 

@@ -1,4 +1,4 @@
-//! Restores lanes that were acquired, and restarts those whose state is uncertain.
+//! Recovers lanes that were acquired, and restarts those whose state is uncertain.
 
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -12,7 +12,7 @@ use crate::{
         task::polling::Step,
     },
     row::lane::LANES,
-    store::{Fault, Restorer},
+    store::{Fault, Recoverer},
 };
 
 impl Holds<'_> {
@@ -22,7 +22,7 @@ impl Holds<'_> {
         (0..LANES).for_each(|lane| self.in_flight.lanes(topic).stop(lane, Stop::Lost));
     }
 
-    /// Resumes a stopped lane if it has no rows in flight, and returns why it was stopped. After a loss, it has to be restored first.
+    /// Resumes a stopped lane if it has no rows in flight, and returns why it was stopped. After a loss, it has to be recovered first.
     pub(in crate::relay::ordered) fn resume(&mut self, topic: usize, lane: usize) -> Option<Stop> {
         let stop = self.in_flight.lanes(topic).resume(lane)?;
         let state = &mut self.topics[topic].lanes[lane];
@@ -32,9 +32,9 @@ impl Holds<'_> {
         Some(stop)
     }
 
-    /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
+    /// Recovers newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
     /// Adds each lane that a statement has changed to `changed`, even if a later statement fails.
-    pub(in crate::relay::ordered) async fn restore(
+    pub(in crate::relay::ordered) async fn recover(
         &mut self,
         connection: &mut Connection,
         topics: &[usize],
@@ -59,24 +59,24 @@ impl Holds<'_> {
         let ids = self.ids(&due);
         let by: Vec<_> = due
             .iter()
-            .map(|&(topic, lane)| Restorer {
+            .map(|&(topic, lane)| Recoverer {
                 token: self.topics[topic].token,
-                before: self.topics[topic].restored_with[lane],
+                before: self.topics[topic].recovered_with[lane],
             })
             .collect();
         let mut together = Vec::new();
         if due.len() > 1 {
             match with_session!(connection, "restoring lanes", |session| session
-                .restore_lanes(&ids, &by))
+                .recover_lanes(&ids, &by))
             {
                 // A locked row must delay only its own lane.
                 Err(error) if topics.len() == 1 && connection.fault(&error) == Fault::Locked => {}
-                restored => together = restored?,
+                recovered => together = recovered?,
             }
         }
         for (n, (topic, lane)) in due.into_iter().enumerate() {
-            let restored = match together.get(n) {
-                Some(restored) => *restored,
+            let recovered = match together.get(n) {
+                Some(recovered) => *recovered,
                 None => {
                     // With a distant database, this loop can take longer than a hold lasts.
                     self.renew(connection).await?;
@@ -84,10 +84,10 @@ impl Holds<'_> {
                         continue;
                     }
                     with_session!(connection, "restoring a lane", |session| session
-                        .restore_lane(ids[n].0, lane, by[n]))?
+                        .recover_lane(ids[n].0, lane, by[n]))?
                 }
             };
-            self.topics[topic].restored(lane, restored);
+            self.topics[topic].recovered(lane, recovered);
             changed.push((topic, lane));
         }
         Ok(Step::Again)
