@@ -29,6 +29,7 @@ pub(super) mod outages;
 pub(super) mod overview;
 pub(super) mod pauses;
 pub(super) mod purge;
+mod ranges;
 pub(super) mod receive;
 pub(super) mod received_ids;
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
@@ -44,7 +45,6 @@ pub(super) mod schedules;
 pub(super) mod services;
 mod settings;
 pub(super) mod sources;
-mod spans;
 pub(super) mod statement;
 pub(super) mod stats;
 pub(super) mod story;

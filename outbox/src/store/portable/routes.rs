@@ -53,7 +53,7 @@ impl Admin {
         let mut db = self.executor(Access::Read).await?;
         let routes = async {
             if db.dialect == Dialect::Mysql {
-                return db.routes_by_spans(topic).await;
+                return db.routes_by_ranges(topic).await;
             }
             let (lane, rows) = match in_lanes {
                 InLanes::Whole(lane) => (Some(lane), None),

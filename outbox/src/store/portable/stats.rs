@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     Access, Admin, Executor, one,
-    spans::{Listing, Span},
+    ranges::{Listing, RouteRange},
     statement::{File, sql_file},
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 const SQL: &File = sql_file!("stats");
 const CLAIM: &File = sql_file!("claim");
 
-/// On MySQL, a statement for each of this many routes costs less than dividing the index into spans.
+/// On MySQL, a statement for each of this many routes costs less than dividing the index into ranges.
 const FEW_ROUTES: usize = 16;
 
 /// What the statistics show besides the counts.
@@ -79,7 +79,7 @@ impl Admin {
     }
 
     /// Describes the messages that wait for a retry, and separately the postponed ones, for each route that has any. Counts at most
-    /// `limit` rows of each route. MySQL skips the spans without `candidates`.
+    /// `limit` rows of each route. MySQL skips the ranges without `candidates`.
     pub(crate) async fn failing(
         &self,
         candidates: HashSet<Route<String>>,
@@ -97,13 +97,18 @@ impl Admin {
                     .map(|row| Ok((row.route(0)?, row, 7)))
                     .collect();
             }
-            let mut spans: Vec<_> = if candidates.len() <= FEW_ROUTES {
-                candidates.iter().cloned().map(Span::Single).collect()
+            let mut ranges: Vec<_> = if candidates.len() <= FEW_ROUTES {
+                candidates.iter().cloned().map(RouteRange::Single).collect()
             } else {
-                db.spans(topic).await?
+                db.ranges(topic).await?
             };
-            spans.retain(|span| span.routes().iter().any(|route| candidates.contains(route)));
-            db.over_spans(&spans, SQL, ["failing", "failing_in_span"], &values)
+            ranges.retain(|range| {
+                range
+                    .routes()
+                    .iter()
+                    .any(|route| candidates.contains(route))
+            });
+            db.over_ranges(&ranges, SQL, ["failing", "failing_in_range"], &values)
                 .await
         }
         .await;
@@ -139,9 +144,9 @@ impl Executor<'_> {
         let mut counts = BTreeMap::new();
         let mut rows = Vec::new();
         if self.dialect == Dialect::Mysql {
-            let listing = Listing::counting(SQL, "stats_in_span", limit, &mut rows);
-            for span in self.spans_listed_by(topic, listing).await? {
-                if let Span::Single(route) = span {
+            let listing = Listing::counting(SQL, "stats_in_range", limit, &mut rows);
+            for range in self.ranges_listed_by(topic, listing).await? {
+                if let RouteRange::Single(route) = range {
                     let row = one(self
                         .rows(SQL.statement("stats").bind_route(&route).bind(limit))
                         .await?)?;

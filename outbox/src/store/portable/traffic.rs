@@ -160,9 +160,12 @@ impl Executor<'_> {
         };
         let mut found = Vec::new();
         if self.dialect == Dialect::Mysql {
-            let spans = self.spans(None).await?;
-            let names = ["backlog", "backlog_in_span"];
-            for (route, row, first) in self.over_spans(&spans, SQL, names, &[limit.into()]).await? {
+            let ranges = self.ranges(None).await?;
+            let names = ["backlog", "backlog_in_range"];
+            for (route, row, first) in self
+                .over_ranges(&ranges, SQL, names, &[limit.into()])
+                .await?
+            {
                 found.push((route.queue, read(&row, first)?));
             }
         } else {

@@ -139,22 +139,23 @@ impl Admin {
 }
 
 impl Executor<'_> {
-    /// On MySQL, merges the next waiting rows of each span.
+    /// On MySQL, merges the next waiting rows of each range.
     async fn merge_routes(
         &mut self,
         queue: Queue<&str>,
         after: WaitingPosition,
         limit: u32,
     ) -> Result<Vec<WaitingPosition>, sqlx::Error> {
-        let mut spans = self.spans(Some(queue.topic)).await?;
-        spans.retain(|span| {
-            span.routes()
+        let mut ranges = self.ranges(Some(queue.topic)).await?;
+        ranges.retain(|range| {
+            range
+                .routes()
                 .iter()
                 .any(|route| queue.includes(&route.queue))
         });
         let mut page = Vec::new();
-        for span in spans {
-            let next = span.statement(SQL, ["page", "page_in_span"]);
+        for range in ranges {
+            let next = range.statement(SQL, ["page", "page_in_range"]);
             let next = next.bind(after.due_at).bind(after.seq).bind(after.id);
             for row in self.rows(next.bind(limit).bind(queue.subscriber)).await? {
                 page.push(WaitingPosition::read(&row)?);

@@ -10,8 +10,8 @@
 -- The ids of up to ?8 dead letters of one route.
 SELECT o.id FROM `outbox` AS o FORCE INDEX (route) WHERE {{in_bound_route}} AND o.phase = 'dead' LIMIT ?8;
 
--- name: of_span
-SELECT o.id FROM {{rows_in_span}} AND o.phase = 'dead' LIMIT ?15;
+-- name: of_range
+SELECT o.id FROM {{rows_in_range}} AND o.phase = 'dead' LIMIT ?15;
 
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.

@@ -146,12 +146,12 @@ o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.
                 o.version <<1>> <<6>> OR o.version = <<6>> AND (
                     o.sealed <<1>> <<7>> OR o.sealed = <<7>> AND o.share <<1>> <<8>>))))));
 
--- name: rows_in_span
--- The rows between the route that ?1 to ?7 give, and the route that ?8 to ?14 give. See `portable/spans.rs`.
+-- name: rows_in_range
+-- The rows between the route that ?1 to ?7 give, and the route that ?8 to ?14 give. See `portable/ranges.rs`.
 `outbox` AS o FORCE INDEX (route)
 WHERE {{route_is(>, ?1, ?2, ?3, ?4, ?5, ?6, ?7)}} AND {{route_is(<, ?8, ?9, ?10, ?11, ?12, ?13, ?14)}};
 
--- name: count_in_span
+-- name: count_in_range
 -- Counts the rows that meet the condition <<1>>, up to ?15. Without the inner cast, MySQL 8.0.21 compares the numbers as text.
 CAST(LEAST(COUNT(IF(<<1>>, 1, NULL)), CAST(?15 AS UNSIGNED)) AS SIGNED);
 

@@ -30,8 +30,8 @@ FROM (
         WHERE {{in_bound_route}} AND o.phase = 'dead' LIMIT ?8)
 ) AS counted;
 
--- name: stats_in_span
--- Like `stats`, for each route of a span, and without a limit. The inner query reads only the index, and does little for each entry.
+-- name: stats_in_range
+-- Like `stats`, for each route of a range, and without a limit. The inner query reads only the index, and does little for each entry.
 SELECT {{route_of(g)}},
     MAX(IF(g.phase = 'pending', g.due, 0)),
     MAX(IF(g.phase = 'leased', (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'pending'), 0)),
@@ -50,7 +50,7 @@ FROM (
         COUNT(o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE OR NULL) AS for_minute,
         COUNT(o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE OR NULL) AS for_ten_minutes,
         COUNT(o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR OR NULL) AS for_hour
-    FROM {{rows_in_span}}
+    FROM {{rows_in_range}}
     GROUP BY {{route_of(o)}}, o.phase) AS g
 GROUP BY {{route_of(g)}};
 
@@ -71,17 +71,17 @@ FROM (
 WHERE f.attempts > 0 OR f.is_postponed
 GROUP BY f.is_postponed;
 
--- name: failing_in_span
--- Like `failing`, for each route of a span. MIN finds a key's first row, as a text that ends with the row's id.
+-- name: failing_in_range
+-- Like `failing`, for each route of a range. MIN finds a key's first row, as a text that ends with the row's id.
 SELECT {{route_of(f)}}, {{retry_summary}}
 FROM (
     SELECT {{route_of(o)}}, {{retry_columns}}
     FROM (
-        SELECT o.id FROM {{rows_in_span}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
+        SELECT o.id FROM {{rows_in_range}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
         UNION
         SELECT UNHEX(RIGHT(MIN(IF(o.phase = 'pending' AND o.blocked_key <> 0,
             CONCAT(o.phase_at, LPAD(o.seq, 20, '0'), HEX(o.id)), NULL)), 32))
-        FROM {{rows_in_span}} GROUP BY {{route_of(o)}}) AS next
+        FROM {{rows_in_range}} GROUP BY {{route_of(o)}}) AS next
     STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = next.id
     WHERE o.available_at > UTC_TIMESTAMP(6) OR o.retry_at > UTC_TIMESTAMP(6)) AS f
 WHERE f.attempts > 0 OR f.is_postponed

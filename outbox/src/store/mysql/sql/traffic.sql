@@ -37,10 +37,10 @@ SELECT
         WHERE {{in_bound_route}} AND o.phase = 'pending'
         ORDER BY o.phase_at LIMIT 1));
 
--- name: backlog_in_span
--- Like `backlog`, for each route of a span.
+-- name: backlog_in_range
+-- Like `backlog`, for each route of a range.
 SELECT {{route_of(o)}},
-    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6))}} + {{count_in_span(o.phase = 'leased')}},
+    {{count_in_range(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6))}} + {{count_in_range(o.phase = 'leased')}},
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', MIN(IF(o.phase = 'pending', o.phase_at, NULL)))
-FROM {{rows_in_span}}
+FROM {{rows_in_range}}
 GROUP BY {{route_of(o)}};

@@ -9,9 +9,9 @@ WHERE o.topic = {{ascii(?1)}} AND o.subscriber = {{ascii(?2)}}
 ORDER BY {{index_order}}
 LIMIT ?11;
 
--- name: page_in_span
--- Like `page`, for all routes of a span together. ?19 is a subscriber, or empty for the whole topic.
-SELECT {{micros(o.phase_at)}}, o.seq, o.id FROM {{rows_in_span}}
+-- name: page_in_range
+-- Like `page`, for all routes of a range together. ?19 is a subscriber, or empty for the whole topic.
+SELECT {{micros(o.phase_at)}}, o.seq, o.id FROM {{rows_in_range}}
     AND o.phase = 'pending' AND {{ascii(?19)}} IN ('', CONCAT(o.subscriber))
     AND (o.phase_at, o.seq, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?15 MICROSECOND), ?16, ?17)
 ORDER BY o.phase_at, o.seq, o.id

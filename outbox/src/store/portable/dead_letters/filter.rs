@@ -89,11 +89,11 @@ impl<'f> Search<'f> {
         let mut statements = Vec::new();
         if db.dialect == Dialect::Mysql {
             for topic in BTreeSet::from(topics) {
-                let spans = db.spans(Some(topic)).await?;
+                let ranges = db.ranges(Some(topic)).await?;
                 statements.extend(
-                    spans
+                    ranges
                         .iter()
-                        .map(|span| span.statement(SQL, ["of_route", "of_span"])),
+                        .map(|range| range.statement(SQL, ["of_route", "of_range"])),
                 );
             }
         } else {

@@ -1,4 +1,4 @@
-//! Divides MySQL's index into spans, each of which one statement can cover at a bounded cost.
+//! Divides MySQL's index into ranges, each of which one statement can cover at a bounded cost.
 //!
 //! MySQL can neither skip from route to route within a statement, nor limit the rows that a join reads from each route. Small routes,
 //! such as those of blocked keys, are therefore read completely, thousands at a time. A large route has a statement with a limit.
@@ -16,18 +16,18 @@ use crate::{
     store::row::{Columns as _, Row},
 };
 
-/// Upper limit on the index entries in a span of several routes.
-const SPAN_ROWS: u64 = 30_000;
+/// Upper limit on the index entries in a range of several routes.
+const RANGE_ROWS: u64 = 30_000;
 
-/// This many index entries in a span cost about as much as the statements for a single route. Each entry is read three times: to find the
-/// span's end, to list its routes, and by the caller's statement.
+/// This many index entries in a range cost about as much as the statements for a single route. Each entry is read three times: to find the
+/// range's end, to list its routes, and by the caller's statement.
 const ROUTE_ROWS: u64 = 250;
 
 /// The same for a statement that needs no separate list of the routes.
 const LISTING_ROWS: u64 = 1_200;
 
 /// A part of the index.
-pub(super) enum Span {
+pub(super) enum RouteRange {
     /// One route of any size.
     Single(Route<String>),
     /// All routes between two others.
@@ -38,12 +38,12 @@ pub(super) enum Span {
     },
 }
 
-/// The statement that lists the routes of a span. Its first parameters are the bounds, and it returns one row for each route, which begins
+/// The statement that lists the routes of a range. Its first parameters are the bounds, and it returns one row for each route, which begins
 /// with the route.
 pub(super) struct Listing<'a> {
     file: &'static File,
     name: &'static str,
-    /// A route with more rows gets a span of its own.
+    /// A route with more rows gets a range of its own.
     route_rows: u64,
     /// Receives the rows.
     found: Option<&'a mut Vec<Row>>,
@@ -52,7 +52,7 @@ pub(super) struct Listing<'a> {
 impl<'a> Listing<'a> {
     const ROUTES: Self = Self {
         file: SQL,
-        name: "list_in_span",
+        name: "list_in_range",
         route_rows: ROUTE_ROWS,
         found: None,
     };
@@ -67,13 +67,14 @@ impl<'a> Listing<'a> {
         Self {
             file,
             name,
-            route_rows: SPAN_ROWS.min(LISTING_ROWS + 2 * limit.unwrap_or(SPAN_ROWS).min(SPAN_ROWS)),
+            route_rows: RANGE_ROWS
+                .min(LISTING_ROWS + 2 * limit.unwrap_or(RANGE_ROWS).min(RANGE_ROWS)),
             found: Some(found),
         }
     }
 }
 
-impl Span {
+impl RouteRange {
     pub(super) fn routes(&self) -> &[Route<String>] {
         match self {
             Self::Single(route) => std::slice::from_ref(route),
@@ -98,12 +99,16 @@ impl Span {
 
 impl Executor<'_> {
     /// The routes of a topic and of its subscribers.
-    pub(super) async fn routes_by_spans(
+    pub(super) async fn routes_by_ranges(
         &mut self,
         topic: &str,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
-        let spans = self.spans(Some(topic)).await?;
-        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
+        let ranges = self.ranges(Some(topic)).await?;
+        Ok(ranges
+            .iter()
+            .flat_map(RouteRange::routes)
+            .cloned()
+            .collect())
     }
 
     /// The routes of exactly this queue.
@@ -118,40 +123,47 @@ impl Executor<'_> {
             lane: Some(crate::row::lane::LANES),
             ..after.clone()
         };
-        let spans = self.spans_between(after, end, Listing::ROUTES).await?;
-        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
+        let ranges = self.ranges_between(after, end, Listing::ROUTES).await?;
+        Ok(ranges
+            .iter()
+            .flat_map(RouteRange::routes)
+            .cloned()
+            .collect())
     }
 
-    /// Lists the spans that cover a topic and its subscribers, or all topics.
-    pub(super) async fn spans(&mut self, topic: Option<&str>) -> Result<Vec<Span>, sqlx::Error> {
-        self.spans_listed_by(topic, Listing::ROUTES).await
+    /// Lists the ranges that cover a topic and its subscribers, or all topics.
+    pub(super) async fn ranges(
+        &mut self,
+        topic: Option<&str>,
+    ) -> Result<Vec<RouteRange>, sqlx::Error> {
+        self.ranges_listed_by(topic, Listing::ROUTES).await
     }
 
-    pub(super) async fn spans_listed_by(
+    pub(super) async fn ranges_listed_by(
         &mut self,
         topic: Option<&str>,
         listing: Listing<'_>,
-    ) -> Result<Vec<Span>, sqlx::Error> {
+    ) -> Result<Vec<RouteRange>, sqlx::Error> {
         // Topics and subscribers are ASCII.
         let highest = "\x7f".repeat(MAX_TOPIC);
         let bound =
             |topic, subscriber| Route::unordered(Queue { topic, subscriber }, BEFORE_ALL).owned();
         let after = bound(topic.unwrap_or_default(), "");
         let end = bound(topic.unwrap_or(&highest), &highest);
-        self.spans_between(after, end, listing).await
+        self.ranges_between(after, end, listing).await
     }
 
-    async fn spans_between(
+    async fn ranges_between(
         &mut self,
         mut after: Route<String>,
         end: Route<String>,
         mut listing: Listing<'_>,
-    ) -> Result<Vec<Span>, sqlx::Error> {
-        let mut spans = Vec::new();
+    ) -> Result<Vec<RouteRange>, sqlx::Error> {
+        let mut ranges = Vec::new();
         let mut ahead = listing.route_rows;
         loop {
             let ends = SQL
-                .statement("span_ends")
+                .statement("range_ends")
                 .bind_route(&after)
                 .bind_route(&end);
             let mut first = None;
@@ -165,9 +177,9 @@ impl Executor<'_> {
             }
             if first == last {
                 let Some(route) = last else {
-                    return Ok(spans);
+                    return Ok(ranges);
                 };
-                spans.push(Span::Single(route.clone()));
+                ranges.push(RouteRange::Single(route.clone()));
                 // Reading far ahead is wasted among large routes, so the distance follows the number of routes that were just found.
                 ahead = listing.route_rows;
                 after = route;
@@ -176,7 +188,7 @@ impl Executor<'_> {
             let before = last.as_ref().unwrap_or(&end).clone();
             let list = listing.file.statement(listing.name).bind_route(&after);
             let rows = self.rows(list.bind_route(&before)).await?;
-            ahead = SPAN_ROWS.min(listing.route_rows * (rows.len() as u64 + 1));
+            ahead = RANGE_ROWS.min(listing.route_rows * (rows.len() as u64 + 1));
             let routes = rows
                 .iter()
                 .map(|row| row.route(0))
@@ -184,39 +196,39 @@ impl Executor<'_> {
             if let Some(found) = &mut listing.found {
                 found.extend(rows);
             }
-            spans.push(Span::Between {
+            ranges.push(RouteRange::Between {
                 after,
                 before,
                 routes,
             });
             let Some(last) = last else {
-                return Ok(spans);
+                return Ok(ranges);
             };
-            // The next span begins with that route.
+            // The next range begins with that route.
             after = last;
             after.variant.share -= 1;
         }
     }
 
-    /// Runs a [statement](Span::statement) for each span. Returns the rows, each with its route and the index of its first column of
+    /// Runs a [statement](RouteRange::statement) for each range. Returns the rows, each with its route and the index of its first column of
     /// results. The statement for several routes must return the route first.
-    pub(super) async fn over_spans(
+    pub(super) async fn over_ranges(
         &mut self,
-        spans: &[Span],
+        ranges: &[RouteRange],
         file: &'static File,
         names: [&'static str; 2],
         values: &[Value],
     ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {
         let mut found = Vec::new();
-        for span in spans {
+        for range in ranges {
             let statement = values
                 .iter()
                 .cloned()
-                .fold(span.statement(file, names), Statement::bind);
+                .fold(range.statement(file, names), Statement::bind);
             for row in self.rows(statement).await? {
-                found.push(match span {
-                    Span::Single(route) => (route.clone(), row, 0),
-                    Span::Between { .. } => (row.route(0)?, row, 7),
+                found.push(match range {
+                    RouteRange::Single(route) => (route.clone(), row, 0),
+                    RouteRange::Between { .. } => (row.route(0)?, row, 7),
                 });
             }
         }
