@@ -215,11 +215,11 @@ impl DeadLetters {
         };
         let corrected = checked.for_row(row.route, self.seal.as_ref())?;
         if let Some((topic, key)) = corrected.topic.zip(row.dedup_key) {
-            let holder = store
+            let existing = store
                 .admin()
                 .message(&Target::DedupKey { topic, key })
                 .await;
-            if holder
+            if existing
                 .context(READING)?
                 .is_some_and(|row| row.route.queue.is_published())
             {

@@ -98,19 +98,19 @@ fn held(copies: &[&Seen]) -> Vec<Existing> {
         let key = (&copy.topic, &copy.dedup_key);
         by_key.entry(key).or_default().push(copy);
     }
-    let holders = by_key.into_values().filter_map(|mut copies| {
+    let chosen = by_key.into_values().filter_map(|mut copies| {
         let subscribers = copies.iter().filter_map(|copy| copy.copies).max();
         copies.retain(|copy| copy.state != "dead");
         let is_whole = subscribers.is_some_and(|subscribers| copies.len() >= subscribers);
         let delivered = copies.iter().find(|copy| copy.state == "delivered");
         delivered.or(copies.first()).filter(|_| is_whole).copied()
     });
-    let holders = holders.map(|copy| Existing {
+    let existing = chosen.map(|copy| Existing {
         id: copy.message_id.unwrap_or(copy.id),
         topic: copy.topic.clone(),
         dedup_key: Some(copy.dedup_key.clone()),
         state: MessageState::parse(&copy.state).unwrap_or(MessageState::Pending),
         is_only_seen: true,
     });
-    holders.collect()
+    existing.collect()
 }

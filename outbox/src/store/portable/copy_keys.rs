@@ -6,7 +6,7 @@
 //! its fan-out supersedes that message's copies.
 //!
 //! Any other key has to be free after the fan-out, so it leaves no stub. A copy carries such a key, for `cancel`, unless an earlier copy of
-//! its subscriber has it. Such a *holder* keeps a message from its subscriber, unless the new key has a period of zero or comes from
+//! its subscriber has it. That earlier copy keeps a message from its subscriber, unless the new key has a period of zero or comes from
 //! `replace`. Version 0.2 has also stored keys with a period on copies.
 //!
 //! A handler that settles its copy in its own transaction keeps the row locked. Waiting to supersede it would stop the fan-out of every
@@ -36,9 +36,9 @@ pub(super) struct Keys {
 struct Key {
     leaves_stub: bool,
     /// Whether the key has a period of zero or comes from `replace`.
-    ignores_holders: bool,
-    /// For each subscriber that has a holder, whether the holder is neither dead nor past its period.
-    holders: HashMap<String, bool>,
+    ignores_earlier_copies: bool,
+    /// For each subscriber that has an earlier copy with the key, whether that copy is neither dead nor past its period.
+    earlier_copies: HashMap<String, bool>,
 }
 
 /// An earlier copy that gets no further attempt.
@@ -75,8 +75,8 @@ impl Keys {
         let Some(key) = self.of.get(&message) else {
             return Share::WithKey;
         };
-        match key.holders.get(subscriber) {
-            Some(true) if !key.ignores_holders => Share::Nothing,
+        match key.earlier_copies.get(subscriber) {
+            Some(true) if !key.ignores_earlier_copies => Share::Nothing,
             None if !key.leaves_stub => Share::WithKey,
             _ => Share::WithoutKey,
         }
@@ -101,15 +101,15 @@ impl Executor<'_> {
             let replaces = mark >= Some(REPLACES.into());
             let key = keys.of.entry(message).or_insert(Key {
                 leaves_stub: row.flag(2)? && (replaces || row.flag(3)?),
-                ignores_holders: mark.is_some(),
-                holders: HashMap::new(),
+                ignores_earlier_copies: mark.is_some(),
+                earlier_copies: HashMap::new(),
             });
             successors.extend(row.maybe_id(4)?.map(|earlier| (earlier, message)));
-            if let Some(holder) = row.maybe_id(5)? {
-                key.holders.insert(row.text(6)?, !row.flag(7)?);
+            if let Some(copy) = row.maybe_id(5)? {
+                key.earlier_copies.insert(row.text(6)?, !row.flag(7)?);
                 if replaces {
                     keys.superseded.push(Superseded {
-                        id: holder,
+                        id: copy,
                         subscriber: row.text(6)?,
                         by: message,
                         running: None,

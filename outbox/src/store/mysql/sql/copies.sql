@@ -7,10 +7,11 @@ WHERE topic = ?1 ORDER BY topic, subscriber
 -- name: keys
 -- Describes the dedup keys of these messages, with a row for each earlier copy that holds the same key. The last column says whether that
 -- copy is dead or past its period. Takes no locks.
-SELECT o.id, CAST(o.late_replacements AS SIGNED), o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, holder.id,
-    holder.subscriber, holder.state = 'dead' OR holder.remembered_until <= UTC_TIMESTAMP(6)
+SELECT o.id, CAST(o.late_replacements AS SIGNED), o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, earlier.id,
+    earlier.subscriber, earlier.state = 'dead' OR earlier.remembered_until <= UTC_TIMESTAMP(6)
 FROM {{rows_by_id(?1, asked)}}
-LEFT JOIN `outbox` AS holder FORCE INDEX (dedup) ON holder.topic = o.topic AND holder.dedup_key = o.dedup_key AND holder.subscriber <> '';
+LEFT JOIN `outbox` AS earlier FORCE INDEX (dedup)
+    ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key AND earlier.subscriber <> '';
 
 -- name: undelivered_copies
 -- Takes no locks.

@@ -7,13 +7,13 @@ FOR SHARE;
 -- name: keys
 -- Describes the dedup keys of these messages, with a row for each earlier copy that holds the same key. The last column says whether that
 -- copy is dead or past its period. Takes no locks. OFFSET makes the planner look up one key at a time.
-SELECT o.id, o.late_replacements::bigint, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, holder.id, holder.subscriber,
-    holder.state = 'dead' OR holder.remembered_until <= statement_timestamp()
+SELECT o.id, o.late_replacements::bigint, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, earlier.id, earlier.subscriber,
+    earlier.state = 'dead' OR earlier.remembered_until <= statement_timestamp()
 FROM unnest($1::uuid[]) AS asked (id)
 CROSS JOIN LATERAL (SELECT id, topic, dedup_key, late_replacements, message_id, dedup_window_ms, follows
     FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o
 LEFT JOIN LATERAL (SELECT id, subscriber, state, remembered_until FROM "public"."outbox"
-    WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS holder ON holder.subscriber <> '';
+    WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier ON earlier.subscriber <> '';
 
 -- name: undelivered_copies
 -- Takes no locks.

@@ -5,12 +5,12 @@ WHERE topic = ?1 ORDER BY topic, subscriber;
 -- name: keys
 -- Describes the dedup keys of these messages, with a row for each earlier copy that holds the same key. The last column says whether that
 -- copy is dead or past its period. Takes no locks.
-SELECT o.id, o.late_replacements, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, holder.id, holder.subscriber,
-    holder.state = 'dead' OR holder.remembered_until <= {{now}}
+SELECT o.id, o.late_replacements, o.message_id IS NULL, o.dedup_window_ms IS NOT NULL, o.follows, earlier.id, earlier.subscriber,
+    earlier.state = 'dead' OR earlier.remembered_until <= {{now}}
 FROM json_each(?1) AS asked
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
-LEFT JOIN "main"."outbox" AS holder INDEXED BY "outbox_dedup_keys"
-    ON holder.topic = o.topic AND holder.dedup_key = o.dedup_key AND holder.subscriber <> '';
+LEFT JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys"
+    ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key AND earlier.subscriber <> '';
 
 -- name: undelivered_copies
 SELECT o.id, o.subscriber, o.message_id FROM json_each(?1) AS asked
