@@ -318,11 +318,11 @@ impl<S: Send + Sync + 'static> Kit<S> {
         rows.extend(store.message(&Target::Id(id)).await.context(LOOKING)?);
         let subscribers = store.subscribers().await.context(LOOKING)?;
         let needs_drain = |Route { queue, lane, .. }: &Route<String>| {
-            let is_shared = subscribers.iter().any(|listed| listed.topic == queue.topic);
+            let has_subscribers = subscribers.iter().any(|listed| listed.topic == queue.topic);
             has_copies
                 || lane.is_some()
                 || self.relay.orders(&queue.topic)
-                || (queue.is_published() && is_shared)
+                || (queue.is_published() && has_subscribers)
         };
         let waits = |row: &MessageRow| {
             matches!(row.state, MessageState::Pending | MessageState::Processing)

@@ -50,14 +50,16 @@ impl Claimer<'_> {
         let paused = served(|route| route.is_paused).map(|served| served.display_name);
         self.paused.update(paused.collect());
         self.paused.withheld = withheld.iter().map(|withheld| withheld.route).collect();
-        let shared = served(|route| route.has_subscribers).map(|served| served.topic);
-        let shared = Vec::from_iter(shared);
-        let has_lost_subscribers =
-            run.registration.has_row() && !setup.subscribed.are_all_shared(&shared);
+        let with_subscribers = served(|route| route.has_subscribers).map(|served| served.topic);
+        let with_subscribers = Vec::from_iter(with_subscribers);
+        let has_lost_subscribers = run.registration.has_row()
+            && !setup
+                .subscribed
+                .all_still_have_subscribers(&with_subscribers);
         if has_lost_subscribers {
             run.registration.lost_subscribers();
         }
-        if !setup.subscribed.shares(shared) {
+        if !setup.subscribed.set_with_subscribers(with_subscribers) {
             return has_lost_subscribers;
         }
         if run.mode == Mode::Drain {

@@ -66,23 +66,24 @@ impl<'r> HeldLanes<'r> {
             return Ok(());
         }
         let run = self.run;
-        let mut shared = self.shared_topics().await?;
+        let mut with_subscribers = self.topics_with_subscribers().await?;
         let has_lost_subscribers = |topic: &usize| {
             let name = run.setup.ordered[*topic].queue.topic;
             let mut own = run.setup.subscribed.names_for(name);
             (self.readers.of(*topic) != Readers::One || own.any(|name| !name.is_empty()))
-                && !shared.contains(name)
+                && !with_subscribers.contains(name)
         };
         if topics.iter().any(has_lost_subscribers) {
             run.registration.lost_subscribers();
             run.check_registration(&mut self.connection).await?;
-            shared = self.shared_topics().await?;
+            with_subscribers = self.topics_with_subscribers().await?;
         }
         for &topic in topics {
-            let is_shared = shared.contains(self.run.setup.ordered[topic].queue.topic);
+            let has_subscribers =
+                with_subscribers.contains(self.run.setup.ordered[topic].queue.topic);
             if self
                 .readers
-                .update(&mut self.connection, topic, is_shared)
+                .update(&mut self.connection, topic, has_subscribers)
                 .await?
             {
                 // Release the rows that the relay claimed as the only handler, so that they can be fanned out.
@@ -92,7 +93,7 @@ impl<'r> HeldLanes<'r> {
         Ok(())
     }
 
-    async fn shared_topics(&mut self) -> Result<HashSet<String>, Error> {
+    async fn topics_with_subscribers(&mut self) -> Result<HashSet<String>, Error> {
         let listed = with_session!(self.connection, "listing subscribers", |session| session
             .subscribers())?;
         Ok(listed

@@ -66,7 +66,7 @@ impl<'r> TopicReaders<'r> {
 
     /// Whether the relay needs to check the topic for subscribers. While it claims from the topic it does not, because the probe
     /// reports them.
-    pub(super) fn may_be_shared(&self, topic: usize, has_lanes: bool) -> bool {
+    pub(super) fn may_have_subscribers(&self, topic: usize, has_lanes: bool) -> bool {
         match self.setup.ordered[topic].part {
             Part::Published { has_handler: true } => {
                 !has_lanes || self.topics[topic] != Readers::One
@@ -81,12 +81,12 @@ impl<'r> TopicReaders<'r> {
         &mut self,
         connection: &mut Connection,
         topic: usize,
-        is_shared: bool,
+        has_subscribers: bool,
     ) -> Result<bool, Error> {
         let setup = self.setup;
         let ordered = &setup.ordered[topic];
         let has_handler = ordered.part == (Part::Published { has_handler: true });
-        let readers = match (is_shared, self.topics[topic]) {
+        let readers = match (has_subscribers, self.topics[topic]) {
             (false, _) => Ok(Readers::One),
             (true, Readers::One) => may_fan_out(setup).await.map(|may| {
                 if may {
@@ -113,7 +113,7 @@ impl<'r> TopicReaders<'r> {
                 .join_others(connection, &[ordered.queue.topic])
                 .await?;
         }
-        if has_handler && is_shared {
+        if has_handler && has_subscribers {
             // The unnamed handler becomes one of the subscribers.
             let as_one = |other: &&Ordered| {
                 other.part == Part::Unnamed && other.queue.topic == ordered.queue.topic

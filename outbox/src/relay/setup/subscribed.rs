@@ -38,8 +38,8 @@ pub(crate) struct Subscribed {
     unnamed: Vec<Route>,
     handlers: Vec<Handler>,
     /// The topics of unnamed handlers that also have other subscribers.
-    shared: watch::Sender<Vec<&'static str>>,
-    /// Whether `shared` has ever contained a topic.
+    with_subscribers: watch::Sender<Vec<&'static str>>,
+    /// Whether `with_subscribers` has ever contained a topic.
     with_others: AtomicBool,
     start: Start,
     /// The relay's topics that the database records as members of an order group, each with the group's name.
@@ -85,7 +85,7 @@ impl Subscribed {
         handlers.sort_by_key(|handler| handler.name.is_empty());
         let subscribed = Self {
             with_others: AtomicBool::new(false),
-            shared: watch::Sender::default(),
+            with_subscribers: watch::Sender::default(),
             named,
             unnamed,
             handlers,
@@ -96,13 +96,13 @@ impl Subscribed {
         subscribed
     }
 
-    /// Counts the topics that the relay's own named handlers share with an unnamed one, without waiting for a probe. The next probe
+    /// Counts the topics for which the relay has both a named handler and an unnamed one, without waiting for a probe. The next probe
     /// then notices if a restore has removed their subscribers.
     fn expect_own_subscribers(&self) {
-        let known = self.shared.borrow().clone();
+        let known = self.with_subscribers.borrow().clone();
         let has_named = |topic: &str| self.named.iter().any(|route| route.queue.topic == topic);
         let topics = self.unnamed.iter().map(|route| route.queue.topic);
-        self.shares(
+        self.set_with_subscribers(
             topics
                 .filter(|topic| has_named(topic) || known.contains(topic))
                 .collect(),
@@ -115,13 +115,13 @@ impl Subscribed {
     }
 
     /// Sets the topics of unnamed handlers that currently have other subscribers. Returns whether any of them is new.
-    pub(crate) fn shares(&self, topics: Vec<&'static str>) -> bool {
+    pub(crate) fn set_with_subscribers(&self, topics: Vec<&'static str>) -> bool {
         let mut are_new = false;
-        self.shared.send_if_modified(|shared| {
-            are_new = topics.iter().any(|topic| !shared.contains(topic));
+        self.with_subscribers.send_if_modified(|known| {
+            are_new = topics.iter().any(|topic| !known.contains(topic));
             self.with_others.fetch_or(are_new, Ordering::Relaxed);
-            let has_changed = *shared != topics;
-            *shared = topics;
+            let has_changed = *known != topics;
+            *known = topics;
             has_changed
         });
         are_new
@@ -146,25 +146,27 @@ impl Subscribed {
         handlers.map(|handler| handler.name)
     }
 
-    /// Whether these topics include all that [`shares`](Self::shares) was last given.
-    pub(crate) fn are_all_shared(&self, topics: &[&str]) -> bool {
-        self.shared
+    /// Whether these topics include all that [`set_with_subscribers`](Self::set_with_subscribers) was last given.
+    pub(crate) fn all_still_have_subscribers(&self, topics: &[&str]) -> bool {
+        self.with_subscribers
             .borrow()
             .iter()
             .all(|topic| topics.contains(topic))
     }
 
-    /// Returns a receiver that is notified when the set of shared topics changes.
+    /// Returns a receiver that is notified when the set of topics with subscribers changes.
     pub(crate) fn changes(&self) -> watch::Receiver<Vec<&'static str>> {
-        self.shared.subscribe()
+        self.with_subscribers.subscribe()
     }
 
     /// The routes whose published messages this relay fans out.
     pub(crate) fn published(&self) -> Vec<Route> {
-        let shared = self.shared.borrow();
+        let with_subscribers = self.with_subscribers.borrow();
         let unnamed = self.unnamed.iter();
         let unnamed = unnamed
-            .filter(|route| shared.contains(&route.queue.topic) && !self.named.contains(route))
+            .filter(|route| {
+                with_subscribers.contains(&route.queue.topic) && !self.named.contains(route)
+            })
             .copied();
         self.named.iter().copied().chain(unnamed).collect()
     }
@@ -264,9 +266,9 @@ impl Subscribed {
         }
         let listed = with_session!(connection, "listing subscribers", |session| session
             .subscribers())?;
-        let shared: Vec<_> = listed.iter().map(|listed| &*listed.topic).collect();
+        let topics: Vec<_> = listed.iter().map(|listed| &*listed.topic).collect();
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
-        let _ = self.join_others(connection, &shared).await;
+        let _ = self.join_others(connection, &topics).await;
         Ok(())
     }
 

@@ -224,8 +224,8 @@ async fn select(
     let is_unavailable = probe
         .unavailable_until
         .is_some_and(|until| until > probe.now);
-    let is_shared = purpose == Purpose::Claim && probe.has_subscribers;
-    if is_shared || (claim.is_unprobed && (probe.is_paused || is_unavailable)) {
+    let needs_fan_out = purpose == Purpose::Claim && probe.has_subscribers;
+    if needs_fan_out || (claim.is_unprobed && (probe.is_paused || is_unavailable)) {
         return Ok(Vec::new());
     }
     let place_of = |route: &Route| route.lane.map(|lane| (lane, route.blocked_key));

@@ -39,9 +39,10 @@ impl Forms {
         let many = block!("sql/claim.sql", claim_many);
         let claimed = block!("sql/claim.sql", claimed);
         let forms = |claim, crowded| {
-            ["", block!("sql/claim.sql", unless_shared)].map(|shared| {
-                ["", block!("sql/claim.sql", unless_withheld)]
-                    .map(|withheld| render(&[claim, shared, withheld, crowded, claimed].join("\n")))
+            ["", block!("sql/claim.sql", unless_has_subscribers)].map(|subscribers| {
+                ["", block!("sql/claim.sql", unless_withheld)].map(|withheld| {
+                    render(&[claim, subscribers, withheld, crowded, claimed].join("\n"))
+                })
             })
         };
         Self {

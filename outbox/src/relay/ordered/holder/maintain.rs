@@ -187,9 +187,8 @@ impl LaneHolder<'_> {
         let HeldLanes { holds, readers, .. } = &self.held;
         match self.claims.topics[topic].overview {
             Some(overview) => overview.has_subscribers == (readers.of(topic) == Readers::One),
-            None => {
-                readers.may_be_shared(topic, holds.lanes(topic).iter().any(|lane| lane.is_ours()))
-            }
+            None => readers
+                .may_have_subscribers(topic, holds.lanes(topic).iter().any(|lane| lane.is_ours())),
         }
     }
 }

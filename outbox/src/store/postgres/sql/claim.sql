@@ -89,7 +89,7 @@ WHERE o.ctid = ANY((
             FOR UPDATE SKIP LOCKED) AS locked) AS due)::tid[])
     AND o.state = 'pending' AND o.unsettled + 0 = 0;
 
--- name: unless_shared
+-- name: unless_has_subscribers
 -- For every claim of published rows. Like the next conditions, it refers to no row of the message table, so Postgres evaluates it once,
 -- before it locks a row.
     AND NOT EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s.topic = $1);
@@ -113,7 +113,8 @@ RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.availab
     o.expires_after_ms, o.on_expiry, o.dedup_window_ms, CASE WHEN o.attempts > 1 THEN o.errors->>-1 END, statement_timestamp(), o.ctid;
 
 -- name: together
--- `claim`, `unless_shared` and `unless_withheld` for several routes. The last column is the position of the row's route, counted from 0.
+-- `claim`, `unless_has_subscribers` and `unless_withheld` for several routes. The last column is the position of the row's route,
+-- counted from 0.
 WITH due AS MATERIALIZED (
     SELECT route.*, ARRAY(WITH sized AS MATERIALIZED (
         SELECT o.ctid, {{bytes}} AS bytes FROM "public"."outbox" AS o
