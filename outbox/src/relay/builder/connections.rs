@@ -3,8 +3,56 @@
 use std::time::Duration;
 
 use super::RelayBuilder;
+use crate::store::ListenerAddress;
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+    /// Listens for commits with Postgres's LISTEN, so that messages are handled within milliseconds instead of at the next poll.
+    /// Default: none, so the relay only polls.
+    ///
+    /// `address` is a URL such as `postgres://user@host/database`, a `PgConnectOptions` or a `&PgPool`. It must not point to a
+    /// pooler in transaction mode. The relay detects and logs a listener that receives no notifications.
+    ///
+    /// The listener needs one additional connection. One of the listening relays, the notify leader, needs a second one, which it
+    /// uses to signal to publishers whether a relay is waiting. This keeps NOTIFY out of most transactions. If either connection
+    /// fails, messages wait no longer than one poll interval.
+    ///
+    /// The relay pings the listener at intervals of a third of the lease, and at least every 10 s. It replaces a listener that
+    /// does not answer within `store_timeout`.
+    ///
+    /// Only Postgres supports a listener. On SQLite the relay detects commits without one, and MySQL and MariaDB have no
+    /// equivalent of LISTEN. `build` fails if you set a listener for these databases, or if the address is invalid.
+    ///
+    /// ```no_run
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let builder = outbox::Relay::builder("shop", pool, router);
+    /// let relay = builder.listener("postgres://relay@db.example.com/shop").build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn listener(mut self, address: impl Into<ListenerAddress>) -> Self {
+        self.listener = Some(address.into());
+        self
+    }
+
+    /// Sets how long the relay waits for the database to answer a claim, settle or renewal before it drops the connection, from
+    /// 10 ms to 30 days. On Postgres and MariaDB, the server also aborts the transaction after this time. Default: 10 s.
+    ///
+    /// Keep this well below the lease. Otherwise, when the response to a claim or settle is lost, the leases of its messages
+    /// expire before the relay can try again.
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let relay = outbox::Relay::builder("shop", pool, router).store_timeout(Duration::from_secs(5)).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn store_timeout(mut self, timeout: Duration) -> Self {
+        self.config.store_timeout = timeout;
+        self
+    }
+
     /// Limits the connections that the relay keeps open. At least 2, or 4 with a [listener](Self::listener). Default: 8.
     ///
     /// A relay normally uses no more than that minimum. It opens further connections while it works through a backlog, or while a
