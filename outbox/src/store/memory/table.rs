@@ -359,7 +359,21 @@ impl Table {
     }
 
     pub(super) fn reclaim(&mut self, claim: &Claim, retry: &Retry, alone: bool) -> Reclaimed {
-        let reclaimed = reclaim::reclaim(&mut Reclaiming(self, claim), retry, alone).now_or_never();
+        let mut left = BytesLeft(claim.bytes);
+        let expired = self
+            .leased(claim.route, claim.watermark)
+            .into_iter()
+            .filter(|row| row.leased_until <= self.now && !row.is_locked)
+            .take(claim.limit as usize)
+            .take_while(|row| left.takes(row.bytes()))
+            .map(|row| Expired {
+                id: row.id,
+                attempts: row.attempts,
+                unsettled: row.unsettled,
+            })
+            .collect();
+        let reclaimed =
+            reclaim::reclaim(&mut Reclaiming(self, claim), expired, retry, alone).now_or_never();
         let reclaimed = reclaimed.expect("nothing waits").expect("nothing fails");
         if reclaimed.alone {
             self.row(reclaimed.rows[0].id).isolated_by = Some(self.process);
@@ -502,23 +516,6 @@ struct Reclaiming<'a>(&'a mut Table, &'a Claim);
 
 #[async_trait]
 impl ExpiredRows for Reclaiming<'_> {
-    async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
-        let Self(table, claim) = self;
-        let rows = table.leased(claim.route, claim.watermark).into_iter();
-        let mut left = BytesLeft(claim.bytes);
-        let rows = rows
-            .filter(|row| row.leased_until <= table.now && !row.is_locked)
-            .take(claim.limit as usize)
-            .take_while(|row| left.takes(row.bytes()));
-        Ok(rows
-            .map(|row| Expired {
-                id: row.id,
-                attempts: row.attempts,
-                unsettled: row.unsettled,
-            })
-            .collect())
-    }
-
     fn executor(&mut self) -> Option<crate::store::Executor<'_>> {
         None
     }

@@ -7,9 +7,9 @@ use uuid::Uuid;
 use super::{
     super::{
         Awaited, Claim, DbTime, Executor, ListedClaims, Listing, On, Prepared, Reclaimed,
-        portable::reclaim::reclaim, retry::retry, row::Columns as _, sql::statements,
+        retry::retry, row::Columns as _, sql::statements,
     },
-    claim::{Rows, claim_due},
+    claim::{claim_due, reclaim_found},
     ended,
     session::Connected,
     values::{BindRange as _, ids_json},
@@ -86,5 +86,5 @@ async fn take(
         return Ok(claimed.into());
     }
     let expired = super::query(&statements.listed.reclaim).bind(ids);
-    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, alone).await
+    reclaim_found(outbox, tx, claim, expired, retry, alone).await
 }

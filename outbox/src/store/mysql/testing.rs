@@ -4,8 +4,8 @@ use sqlx::MySqlConnection;
 use uuid::Uuid;
 
 use super::{
-    super::{Claim, Prepared, Reclaimed, portable::reclaim::reclaim, sql::statements},
-    claim::{Rows, claim_due},
+    super::{Claim, Prepared, Reclaimed, sql::statements},
+    claim::{claim_due, reclaim_found},
 };
 use crate::lifecycle::Retry;
 
@@ -25,5 +25,5 @@ pub(crate) async fn take_one(
         return Ok(rows.into());
     }
     let expired = super::query(&statements.testing.expired).bind(id);
-    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, true).await
+    reclaim_found(outbox, tx, claim, expired, retry, true).await
 }

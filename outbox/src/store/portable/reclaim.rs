@@ -18,9 +18,6 @@ use crate::{
 /// A database's statements for expired rows, inside one transaction.
 #[async_trait]
 pub(in crate::store) trait ExpiredRows: Send {
-    /// Locks expired rows, in the order in which their leases expired.
-    async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error>;
-
     /// The transaction, if the store has followers.
     fn executor(&mut self) -> Option<Executor<'_>>;
 
@@ -71,13 +68,13 @@ pub(in crate::store) struct Run {
     pub(in crate::store) unsettled: u32,
 }
 
-/// Claims or dead-letters expired rows, as [`Retry::reclaim`] decides.
+/// Claims or dead-letters expired rows, as [`Retry::reclaim`] decides. They must be locked, and in the order in which their leases expired.
 pub(in crate::store) async fn reclaim(
     rows: &mut dyn ExpiredRows,
+    mut expired: Vec<Expired>,
     retry: &Retry,
     alone: bool,
 ) -> Result<Reclaimed, sqlx::Error> {
-    let mut expired = rows.lock().await?;
     let untried = expired.iter().filter(|row| row.attempts == 0);
     let untried: Vec<_> = untried.map(|row| row.id).collect();
     let mut put_off = 0;

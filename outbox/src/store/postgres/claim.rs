@@ -187,48 +187,33 @@ impl Claims for Connected {
         let expired = of_claim(&outbox, &outbox.postgres().claim.expired, claim)
             .bind(claim.watermark.lease.unwrap_or_default());
         let mut tx = self.begin().await?;
-        let mut rows = Rows::new(&outbox, &mut tx, claim, expired);
-        let reclaimed = reclaim(&mut rows, retry, alone).await?;
+        let reclaimed = reclaim_found(&outbox, &mut tx, claim, expired, retry, alone).await?;
         tx.commit().await?;
         Ok(reclaimed)
     }
 }
 
-/// Expired rows, found and locked by a query.
-pub(super) struct Rows<'a> {
+/// Reclaims the rows that the query `expired` finds and locks.
+pub(super) async fn reclaim_found(
+    outbox: &Prepared,
+    tx: &mut PgConnection,
+    claim: &Claim,
+    expired: Query,
+    retry: &Retry,
+    alone: bool,
+) -> Result<Reclaimed, sqlx::Error> {
+    let expired = Expired::read(&expired.fetch_all(&mut *tx).await?, claim.bytes)?;
+    reclaim(&mut Rows { outbox, tx, claim }, expired, retry, alone).await
+}
+
+struct Rows<'a> {
     outbox: &'a Prepared,
     tx: &'a mut PgConnection,
     claim: &'a Claim,
-    expired: Option<Query>,
-}
-
-impl<'a> Rows<'a> {
-    pub(super) fn new(
-        outbox: &'a Prepared,
-        tx: &'a mut PgConnection,
-        claim: &'a Claim,
-        expired: Query,
-    ) -> Self {
-        Self {
-            outbox,
-            tx,
-            claim,
-            expired: Some(expired),
-        }
-    }
 }
 
 #[async_trait]
 impl ExpiredRows for Rows<'_> {
-    async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
-        match self.expired.take() {
-            Some(expired) => {
-                Expired::read(&expired.fetch_all(&mut *self.tx).await?, self.claim.bytes)
-            }
-            None => Ok(Vec::new()),
-        }
-    }
-
     fn executor(&mut self) -> Option<Executor<'_>> {
         Some(Executor::borrowing(self.outbox, On::Postgres(self.tx)))
     }

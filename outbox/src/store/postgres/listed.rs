@@ -7,9 +7,9 @@ use uuid::Uuid;
 use super::{
     super::{
         Awaited, Claim, Claimed, Executor, ListedClaims, Listing, On, Prepared, Reclaimed, micros,
-        portable::reclaim::reclaim, row::Columns as _, sql::statements,
+        row::Columns as _, sql::statements,
     },
-    claim::{Rows, of_claim},
+    claim::{of_claim, reclaim_found},
     session::Connected,
 };
 use crate::lifecycle::Retry;
@@ -77,5 +77,5 @@ async fn take(
         return Ok(claimed.into());
     }
     let expired = super::query(outbox, &statements.reclaim).bind(ids.to_vec());
-    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, alone).await
+    reclaim_found(outbox, tx, claim, expired, retry, alone).await
 }

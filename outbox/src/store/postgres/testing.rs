@@ -4,10 +4,8 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection};
 use uuid::Uuid;
 
 use super::{
-    super::{
-        Claim, Claimed, Prepared, Reclaimed, micros, portable::reclaim::reclaim, sql::statements,
-    },
-    claim::Rows,
+    super::{Claim, Claimed, Prepared, Reclaimed, micros, sql::statements},
+    claim::reclaim_found,
 };
 use crate::lifecycle::Retry;
 
@@ -31,7 +29,7 @@ pub(crate) async fn take_one(
         return Ok(rows.into());
     }
     let expired = super::query(outbox, &statements.expired).bind(id);
-    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, true).await
+    reclaim_found(outbox, tx, claim, expired, retry, true).await
 }
 
 pub(crate) async fn enforce(

@@ -115,49 +115,33 @@ impl Claims for Connected {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let mut rows = Rows::new(&outbox, &mut tx, claim, expired);
-        let reclaimed = reclaim(&mut rows, retry, alone).await?;
+        let reclaimed = reclaim_found(&outbox, &mut tx, claim, expired, retry, alone).await?;
         tx.commit().await?;
         Ok(reclaimed)
     }
 }
 
-/// Expired rows, found by a query.
-pub(super) struct Rows<'a> {
+/// Reclaims the rows that the query `expired` finds. It needs no row locks, because the transaction has the file's write lock.
+pub(super) async fn reclaim_found(
+    outbox: &Prepared,
+    tx: &mut SqliteConnection,
+    claim: &Claim,
+    expired: Query,
+    retry: &Retry,
+    alone: bool,
+) -> Result<Reclaimed, sqlx::Error> {
+    let expired = Expired::read(&expired.fetch_all(&mut *tx).await?, claim.bytes)?;
+    reclaim(&mut Rows { outbox, tx, claim }, expired, retry, alone).await
+}
+
+struct Rows<'a> {
     outbox: &'a Prepared,
     tx: &'a mut SqliteConnection,
     claim: &'a Claim,
-    expired: Option<Query>,
-}
-
-impl<'a> Rows<'a> {
-    pub(super) fn new(
-        outbox: &'a Prepared,
-        tx: &'a mut SqliteConnection,
-        claim: &'a Claim,
-        expired: Query,
-    ) -> Self {
-        Self {
-            outbox,
-            tx,
-            claim,
-            expired: Some(expired),
-        }
-    }
 }
 
 #[async_trait]
 impl ExpiredRows for Rows<'_> {
-    /// Needs no row locks, because the transaction has the file's write lock.
-    async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
-        match self.expired.take() {
-            Some(expired) => {
-                Expired::read(&expired.fetch_all(&mut *self.tx).await?, self.claim.bytes)
-            }
-            None => Ok(Vec::new()),
-        }
-    }
-
     fn executor(&mut self) -> Option<Executor<'_>> {
         Some(Executor::borrowing(self.outbox, On::Sqlite(self.tx)))
     }

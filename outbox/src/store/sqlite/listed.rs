@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, DbTime, ListedClaims, Listing, Reclaimed, portable::reclaim::reclaim,
-        row::Columns as _, sql::statements,
+        Claim, Claimed, DbTime, ListedClaims, Listing, Reclaimed, row::Columns as _,
+        sql::statements,
     },
     Connected,
-    claim::Rows,
+    claim::reclaim_found,
     values::{millis, of_route},
 };
 use crate::lifecycle::Retry;
@@ -55,12 +55,7 @@ impl ListedClaims for Connected {
         let mut tx = self.begin().await?;
         let claimed = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
         let taken = if claimed.is_empty() {
-            reclaim(
-                &mut Rows::new(&outbox, &mut tx, claim, expired),
-                retry,
-                alone,
-            )
-            .await?
+            reclaim_found(&outbox, &mut tx, claim, expired, retry, alone).await?
         } else {
             claimed.into()
         };

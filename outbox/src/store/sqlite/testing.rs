@@ -4,8 +4,8 @@ use sqlx::SqliteConnection;
 use uuid::Uuid;
 
 use super::{
-    super::{Claim, Claimed, Prepared, Reclaimed, portable::reclaim::reclaim, sql::statements},
-    claim::Rows,
+    super::{Claim, Claimed, Prepared, Reclaimed, sql::statements},
+    claim::reclaim_found,
     values::millis,
 };
 use crate::lifecycle::Retry;
@@ -30,5 +30,5 @@ pub(crate) async fn take_one(
         return Ok(rows.into());
     }
     let expired = super::query(&statements.expired).bind(id.to_string());
-    reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, true).await
+    reclaim_found(outbox, tx, claim, expired, retry, true).await
 }
