@@ -58,7 +58,7 @@ pub(crate) struct RegistrationState {
     settled: AtomicU64,
     /// Set from a missing row until one heartbeat after it was written again. A restore that replaces one table after another may reach
     /// the subscribers only after the relay has registered them again, so the row proves nothing during that time.
-    is_recovering: AtomicBool,
+    is_rejoining: AtomicBool,
     /// When a task last found that subscribers had disappeared.
     lost_at: Mutex<Option<Instant>>,
 }
@@ -81,12 +81,12 @@ impl RegistrationState {
         *self.since.lock() = time.minus(CLOCK_TOLERANCE);
     }
 
-    pub(crate) fn is_recovering(&self) -> bool {
-        self.is_recovering.load(SeqCst)
+    pub(crate) fn is_rejoining(&self) -> bool {
+        self.is_rejoining.load(SeqCst)
     }
 
-    pub(crate) fn has_recovered(&self) {
-        self.is_recovering.store(false, SeqCst);
+    pub(crate) fn has_rejoined(&self) {
+        self.is_rejoining.store(false, SeqCst);
     }
 
     /// Requests a check if a fan-out has found signs of a restore.
@@ -120,7 +120,7 @@ impl RunContext {
         let state = &self.registration;
         let names = self.setup.subscribed.names_for(topic);
         OwnSubscribers {
-            relay: (!state.is_recovering()).then(|| (self.id, state.since())),
+            relay: (!state.is_rejoining()).then(|| (self.id, state.since())),
             names: names.filter(|_| state.has_row()).collect(),
             are_lost: AtomicBool::new(false),
         }
@@ -177,13 +177,13 @@ impl RunContext {
     async fn join_if_missing(&self, connection: &mut Connection) -> Result<(), Error> {
         let (id, since) = (self.id, self.registration.since());
         let state = &self.registration;
-        if !state.is_recovering()
+        if !state.is_rejoining()
             && with_session!(connection, "looking for the relay's row", |session| session
                 .is_registered(id, since))?
         {
             return Ok(());
         }
-        if !state.is_recovering.swap(true, SeqCst) {
+        if !state.is_rejoining.swap(true, SeqCst) {
             *state.held_until.lock() = self
                 .has_had_subscribers()
                 .then(|| Instant::now() + TIME_FOR_OTHERS);

@@ -87,13 +87,13 @@ impl<'r> Heartbeat<'r> {
         self.peers.shifts().clock = Some((now, Instant::now()));
         if self.joins_again {
             Box::pin(self.run.setup.subscribed.join(connection, Rules::Skip)).await?;
-            self.run.registration.has_recovered();
+            self.run.registration.has_rejoined();
             self.joins_again = false;
         }
         self.register(connection).await?;
         self.run.registration.written_after(now);
         self.unreported = figures;
-        self.joins_again = self.run.registration.is_recovering();
+        self.joins_again = self.run.registration.is_rejoining();
         Ok(())
     }
 
