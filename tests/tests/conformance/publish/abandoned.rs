@@ -1,6 +1,9 @@
 //! The connection of a handler's transaction that ends without a commit.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering::SeqCst},
+};
 
 use futures_util::FutureExt as _;
 use outbox::{Delivery, HandlerError, Router, State, handle::Committed};
@@ -8,7 +11,9 @@ use outbox_tests::{
     Db, on_every_database, relay,
     wait::{LONG, within},
 };
-use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, MySqlPool, SqlSafeStr as _};
+use sqlx::{
+    AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, MySqlPool, SqlSafeStr as _,
+};
 
 use crate::support::drained;
 
@@ -25,6 +30,7 @@ struct Abandoned {
 struct App {
     pool: MySqlPool,
     used: Arc<Mutex<u64>>,
+    was_preparing: Arc<AtomicBool>,
 }
 
 async fn id_of(connection: &mut MySqlConnection) -> sqlx::Result<u64> {
@@ -58,12 +64,16 @@ async fn give_up(
     *app.used.lock().expect("not poisoned") = id;
     if message.is_busy {
         use_up_statement_numbers(&mut tx).await?;
+        tx.clear_cached_statements().await?;
         let statement = sqlx::query("SELECT 1, 2, 3, 4, 5, 6, 7, SLEEP(0.1)").execute(&mut *tx);
         assert!(
             tokio::task::unconstrained(statement)
                 .now_or_never()
                 .is_none()
         );
+        // If this thread is preempted, the server's first answer arrives within that one poll.
+        app.was_preparing
+            .store(tx.cached_statements_size() == 0, SeqCst);
     }
     Err(HandlerError::dead_letter("gave up"))
 }
@@ -90,12 +100,14 @@ async fn only_a_transaction_that_is_dropped_during_a_statement_closes_its_connec
         let app = App {
             pool: own.pool.clone(),
             used: Arc::default(),
+            was_preparing: Arc::default(),
         };
         db.publish(&Abandoned { is_busy }).await;
         let counts = within(LONG, drained(&relay!(db, ROUTER, app.clone()))).await;
         assert_eq!(counts.dead, 1);
         let used = *app.used.lock().expect("not poisoned");
-        assert_eq!(within(LONG, connections()).await.contains(&used), !is_busy);
+        let is_closed = !within(LONG, connections()).await.contains(&used);
+        assert_eq!(is_closed, app.was_preparing.load(SeqCst));
         own.pool.close().await;
     }
 }
