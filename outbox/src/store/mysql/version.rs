@@ -96,6 +96,8 @@ impl Server {
             Self::MariaDb => {
                 // That cache creates a temporary table for each subquery of a probe, and no subquery runs twice with the same values.
                 sql += ", optimizer_switch = 'subquery_cache=off'";
+                // A list of 1,000 ids would become a subquery, for which the server may scan and lock the whole table.
+                sql += ", in_predicate_conversion_threshold = 0";
                 // A claim reads the index before it locks a row, and would fail if a competing claim had changed the row. The condition
                 // covers the versions that have this setting on by default. Any other server that has it on repeats such a claim.
                 sql += " /*M!110402 , innodb_snapshot_isolation = OFF */";
