@@ -98,6 +98,11 @@ impl Connected {
         });
         let claims = Vec::from_iter(claims).join(" OR ");
         let sql = [GIVE_WAY, &fill(&statements.delete_all, "claims", &claims)].concat();
+        if batch.len() == 1 {
+            // A miss leaves nothing to roll back.
+            let done = self.connection().execute(AssertSqlSafe(sql)).await?;
+            return Ok(done.rows_affected() == 1);
+        }
         let mut tx = self.begin().await?;
         match tx.execute(AssertSqlSafe(sql)).await {
             Ok(done) if done.rows_affected() != batch.len() as u64 => {
