@@ -14,18 +14,13 @@ use crate::{
 pub(crate) async fn create(session: &mut Session) -> Result {
     let (id, payload, time, now) = session.pick(
         ("uuid", "json", "timestamptz", "now()"),
-        (
-            "BINARY(16)",
-            "MEDIUMTEXT",
-            "DATETIME(6)",
-            "UTC_TIMESTAMP(6)",
-        ),
-        ("BLOB", "TEXT", "REAL", "unixepoch('subsec')"),
+        ("BINARY(16)", "MEDIUMTEXT", "DATETIME(6)", "NOW(6)"),
+        ("BLOB", "TEXT", "REAL", "(unixepoch('subsec'))"),
     );
     let table = format!(
         "CREATE TABLE leased (
              id {id} PRIMARY KEY, topic varchar(255) NOT NULL, payload {payload} NOT NULL, attempts int NOT NULL DEFAULT 0,
-             available_at {time} NOT NULL DEFAULT ({now}), leased_until {time}, token {id});
+             available_at {time} NOT NULL DEFAULT {now}, leased_until {time}, token {id});
          CREATE INDEX leased_due ON leased (available_at)"
     );
     session.execute(&table).await.map(drop)
