@@ -79,8 +79,11 @@ impl GroupClaims {
         topic: usize,
     ) -> bool {
         let holding = &claims.topics[topic];
-        let store = &claims.run.setup.store;
-        let is_alone = self.groups[holding.group].members.len() == 1;
+        let setup = &claims.run.setup;
+        let store = &setup.store;
+        let is_published = setup.ordered[topic].queue.is_published();
+        let alike = self.groups[holding.group].members_of_kind(setup, is_published);
+        let is_alone = alike.count() == 1;
         (store.has_merged_claims() || (store.has_unprobed_claims() && is_alone))
             && Self::is_ready(held, claims, topic)
             && claims.run.mode == Mode::Serve
