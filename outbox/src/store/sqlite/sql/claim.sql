@@ -34,12 +34,12 @@ SELECT json_group_array(bytes) FROM (
     LIMIT ?7);
 
 -- name: claim
--- Finds the rows by their rowid, which the index has too. A search for a text id takes a descent more.
-UPDATE "main"."outbox" NOT INDEXED
+-- A search by rowid would be cheaper, but cannot be forced. With the statistics of a small table, SQLite would then scan a backlog.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?6, leased_until = ?7,
     claimed_by = ?10
-WHERE rowid IN (
-        SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_waiting"
+WHERE id IN (
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_waiting"
         WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
             AND state = 'pending' AND unsettled = 0 AND available_at <= ?8
         ORDER BY available_at, id
