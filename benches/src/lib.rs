@@ -2,3 +2,7 @@
 
 pub mod processors;
 pub mod table;
+
+// Only the programs use it. `cargo test` does not build those, and would report the dependency as unused.
+#[cfg(feature = "servers")]
+use outbox_tests as _;
