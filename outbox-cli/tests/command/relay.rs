@@ -211,7 +211,9 @@ async fn a_topic_of_another_relay_is_left_to_it(db: Db) {
     let text = format!("[forward]\n\"lab.*\" = \"http.hooks\"\n{hooks}");
     let forwards = Running::start(&db, &text);
     let relays = || db.scalar("SELECT count(*) FROM outbox_relays");
-    eventually(LONG, || forwards.page("/health"), |page| !page.is_empty()).await;
+    // A pattern that is not stored yet would be refused beside the other service.
+    let stored = "SELECT count(*) FROM outbox_topics WHERE topic = 'lab.*'";
+    eventually(LONG, || db.scalar(stored), |patterns| *patterns == 1).await;
 
     let recorder = Recorder::succeeding();
     let handles = relay!(db, TASKS, recorder).spawn();

@@ -45,7 +45,9 @@ async fn the_guides_deliver_a_message_to_a_webhook(db: Db) {
         )
         .await
         .expect("it listens");
-        let relay = Running::with(&read(project.path("outbox.toml")), |args| {
+        // The test adds a setting to the same table.
+        let file = read(project.path("outbox.toml")).replace("[relay]\n", "");
+        let relay = Running::with(&file, |args| {
             let mut command = command(&db, args);
             command
                 .env("WEBHOOK_SECRET", SECRET)
