@@ -322,7 +322,8 @@ async fn unnoticed(db: Db, change: &'static str) {
         let db = db.reopened().await;
         let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
         let served = async || {
-            let fresh = db.another_pool(1).await;
+            // A session that has already run the table's trigger keeps the key's old type.
+            let fresh = db.reopened().await;
             fresh.publish(&Task::named("due")).await;
             all_delivered(&db).await;
             insert_expired(&fresh, "expired").await;

@@ -237,7 +237,7 @@ async fn pgoutput_has_each_message_once(_: Db) {
     db.remove().await;
 }
 
-/// Extracts the first two columns of an inserted row from a logical replication message. The layout is `I`, the relation's id, `N`,
+/// Extracts the id and the topic of an inserted row from a logical replication message. The layout is `I`, the relation's id, `N`,
 /// the number of columns, and then the kind, length and text of each column.
 fn id_and_topic(insert: &[u8]) -> (Uuid, String) {
     assert_eq!(insert[5], b'N');
@@ -249,7 +249,9 @@ fn id_and_topic(insert: &[u8]) -> (Uuid, String) {
         rest = later;
         String::from_utf8(text.to_vec()).expect("a text")
     };
-    (column().parse().expect("an id"), column())
+    // In a new table, the topic follows the columns of fixed width.
+    let [id, .., topic]: [String; 13] = std::array::from_fn(|_| column());
+    (id.parse().expect("an id"), topic)
 }
 
 async fn a_row_filter_has_each_message_once_with_order_subscribers_and_tenants(_: Db) {
