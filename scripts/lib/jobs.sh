@@ -238,7 +238,8 @@ job_frameworks() {
 }
 
 job_released() {
-    local generated='test(/^generate::rows::[a-z]+::/)'
+    # The release's generator has no `--captured`.
+    local generated='(test(/^generate::rows::[a-z]+::/) - test(::generated_code_for_a_captured_outbox_))'
     prepare
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     start_kafka

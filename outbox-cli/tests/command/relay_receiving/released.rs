@@ -138,7 +138,7 @@ async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
     let (db, (hooks, received)) = (Db::postgres().await, hooks().await);
     // This records the group, which the forwards then follow.
     let _unused =
-        outbox_tests::each!(db, pool => outbox::Relay::builder("lab", pool, &STEPS).build().await)
+        outbox_tests::each!(db, pool => outbox::Relay::builder("forwarder", pool, &STEPS).build().await)
             .expect("builds");
     let forwards = ["a", "b", "c"]
         .map(|step| format!("'step.{step}' = {{ to = 'http.hooks', ordered = true }}\n"));
