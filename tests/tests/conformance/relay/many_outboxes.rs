@@ -1,4 +1,7 @@
-//! One relay for many outboxes: schemas, tables and databases.
+//! One relay for many outboxes: their turns, and the limits that apply to all of them together.
+
+mod other_databases;
+mod schemas;
 
 use std::{
     collections::BTreeSet,
@@ -14,10 +17,9 @@ use outbox::{
     relay::{Health, Outboxes, Retention},
 };
 use outbox_tests::{
-    Db, Gate, Recorder, Server,
+    Db, Gate, Recorder,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     each, eventually, on_every_database,
-    orders::Orders,
     recorder::{IN_ORDER, Step, TASKS, Task},
     relay,
     team::{self, Team, once},
@@ -26,7 +28,7 @@ use outbox_tests::{
     worker::{Settings, Workers},
 };
 
-use crate::support::{all_delivered, drained, names, rows_left, troubled};
+use crate::support::{all_delivered, drained, rows_left, troubled};
 
 on_every_database! {
     all: [
@@ -38,16 +40,8 @@ on_every_database! {
         killed_relays_lose_nothing,
         an_isolated_run_is_alone_among_all_outboxes,
     ],
-    servers: [schemas_can_be_added_and_removed_while_the_relay_runs, the_first_message_of_a_new_schema_reaches_every_service],
-    // These tests connect to other databases by URL, and rely on the server's counters.
-    direct: [
-        a_thousand_idle_schemas_cost_little,
-        a_database_that_is_down_delays_no_other,
-        another_database_has_one_connection_and_none_while_idle,
-    ],
     sqlite: [
         the_limits_of_a_handler_hold_for_all_outboxes,
-        new_databases_are_discovered_while_the_relay_runs,
         a_stop_ends_handlers_after_their_grace,
         an_invalid_list_of_outboxes_is_rejected,
     ],
@@ -287,223 +281,6 @@ async fn killed_relays_lose_nothing(db: Db) {
     assert_eq!(BTreeSet::from_iter(ends.map(|end| end.id)).len(), 600);
 }
 
-async fn the_first_message_of_a_new_schema_reaches_every_service(db: Db) {
-    let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
-    let customer = async |name: &str| {
-        db.execute(&format!("CREATE SCHEMA {prefix}{name}")).await;
-        let outbox = migrated(&db, &format!("{prefix}{name}.outbox")).await;
-        db.publish_to(&outbox, &Task::named(name)).await;
-    };
-    let subscribers = async |name: &str, at_least: i64| {
-        let count = format!(
-            "SELECT count(*) FROM {prefix}{name}.outbox_subscribers WHERE subscriber <> '(unnamed)'"
-        );
-        eventually(LONG, || db.scalar(&count), |now| *now >= at_least).await;
-    };
-    let (team, all) = (Team::succeeding(), || [Outboxes::schemas(&prefix)]);
-    let mailer = relay!(db, team::MAILER, team; outboxes([Outboxes::table("outbox")]), outboxes(all()), poll_interval(millis(250))).spawn();
-    let search = relay!(db, team::SEARCH, team; outboxes(all()));
-    // The mailer has finished its first listing when it has registered in the other outbox.
-    eventually(
-        LONG,
-        || db.scalar("SELECT count(*) FROM outbox_subscribers"),
-        |now| *now > 0,
-    )
-    .await;
-
-    // There is no other schema to learn from, and the second service finds this one after the first.
-    customer("first").await;
-    subscribers("first", 1).await;
-    let running = search.clone().spawn();
-    team.mailer.0.started(1).await;
-    subscribers("first", 2).await;
-    team.search.0.started(1).await;
-    running.shutdown().await.expect("stops");
-
-    // The second service is down.
-    customer("second").await;
-    team.mailer.0.started(2).await;
-    mailer.shutdown().await.expect("stops");
-    drained(&search).await;
-    let both = once(&["first", "second"]);
-    assert_eq!(team.starts()[..2], [both.clone(), both]);
-    for name in ["first", "second"] {
-        let cascade = db.pick("CASCADE", "", "");
-        db.execute(&format!("DROP SCHEMA {prefix}{name} {cascade}"))
-            .await;
-    }
-}
-
-async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
-    // On MySQL, schemas are databases on a server that all tests share.
-    let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
-    let schemas = [
-        format!("no_{prefix}"),
-        format!("{prefix}1"),
-        format!("{prefix}2"),
-    ];
-    let remove = async |schema| {
-        db.execute(&format!(
-            "DROP SCHEMA {schema} {}",
-            db.pick("CASCADE", "", "")
-        ))
-        .await
-    };
-    let recorder = Recorder::succeeding();
-    let relay = relay!(db, TASKS, recorder; outboxes([Outboxes::schemas(&prefix)])).spawn();
-    for (delivered, schema) in (0..).zip(&schemas) {
-        db.execute(&format!("CREATE SCHEMA {schema}")).await;
-        db.publish_to(
-            &migrated(&db, &format!("{schema}.outbox")).await,
-            &Task::named(schema),
-        )
-        .await;
-        eventually(
-            LONG,
-            async || relay.counts().delivered,
-            |now| *now == delivered,
-        )
-        .await;
-        if delivered == 1 {
-            // The DROP could be the victim of a deadlock with a running relay.
-            let runs = format!("SELECT count(*) FROM {schema}.outbox_relays");
-            eventually(LONG, || db.scalar(&runs), |runs| *runs == 0).await;
-            remove(schema).await;
-        }
-    }
-    eventually(
-        LONG,
-        async || relay.health(),
-        |health| *health == Health::Live,
-    )
-    .await;
-    relay.shutdown().await.expect("stops");
-    assert_eq!(names(&recorder), schemas[1..]);
-    for call in recorder.calls() {
-        assert_eq!(
-            call.delivery.origin().and_then(|origin| origin.schema()),
-            Some(&*call.name)
-        );
-    }
-    remove(&schemas[0]).await;
-    remove(&schemas[2]).await;
-}
-
-async fn a_thousand_idle_schemas_cost_little(_: Db) {
-    let server = Server::started();
-    let db = Db::on(&server).await;
-    // The copies of this outbox look as if the relay had served them before.
-    drop(relay!(db, TASKS, Recorder::succeeding()));
-    // An outbox also counts as idle if its messages are delayed or belong to another service.
-    db.execute(
-        "DO $$ BEGIN FOR n IN 1..999 LOOP EXECUTE format('CREATE SCHEMA customer_%1$s;
-            CREATE FUNCTION customer_%1$s.outbox_queue_hash(text, text) RETURNS bigint LANGUAGE sql IMMUTABLE
-                RETURN public.outbox_queue_hash($1, $2);
-            CREATE TABLE customer_%1$s.outbox (LIKE public.outbox INCLUDING ALL);
-            CREATE TABLE customer_%1$s.outbox_topics AS TABLE public.outbox_topics;
-            INSERT INTO customer_%1$s.outbox (topic, payload, available_at)
-            VALUES (''lab.task'', ''{}'', now() + interval ''1 day''), (''other'', ''{}'', now())', n); COMMIT; END LOOP; END $$",
-    )
-    .await;
-    db.execute("CREATE SCHEMA customer_last; CREATE EXTENSION pg_stat_statements")
-        .await;
-    let last = migrated(&db, "customer_last.outbox").await;
-    db.publish_to(&last, &Task::named("task")).await;
-    let ((of_relay, proxy), recorder) = (db.behind_a_proxy().await, Recorder::succeeding());
-    let relay = relay!(of_relay, TASKS, recorder; outboxes([Outboxes::schemas("customer_")]), poll_interval(secs(1))).spawn();
-    eventually(
-        4 * LONG,
-        async || relay.counts().delivered,
-        |delivered| *delivered == 1,
-    )
-    .await;
-
-    let began = Instant::now();
-    db.execute("SELECT pg_stat_statements_reset()").await;
-    for _ in 0..50 {
-        // The pool keeps the connections of the eight turns in which the relay has visited the outboxes at its start.
-        assert!(proxy.open() <= 10, "{} connections", proxy.open());
-        tokio::time::sleep(millis(100)).await;
-    }
-    let statements = db
-        .scalar("SELECT sum(calls)::bigint FROM pg_stat_statements")
-        .await;
-    let each_second = statements as f64 / began.elapsed().as_secs_f64();
-    let busy = db
-        .scalar("SELECT sum(total_exec_time)::bigint FROM pg_stat_statements")
-        .await;
-    println!(
-        "{each_second:.1} statements a second on {} connections; {busy} ms in {:?}",
-        proxy.open(),
-        began.elapsed()
-    );
-    assert!(each_second <= 50.0, "{each_second}");
-    assert_eq!(relay.health(), Health::Live);
-    db.publish_to(&last, &Task::named("task")).await;
-    recorder.started(2).await;
-    relay.shutdown().await.expect("stops");
-}
-
-async fn a_database_that_is_down_delays_no_other(db: Db) {
-    let mut server = Server::started();
-    let shard = Db::on(&server).await;
-    let (_, silent) = shard.behind_a_proxy().await;
-    silent.silence();
-    let all = [
-        Outboxes::table("outbox").in_database("a silent one", shard.url_through(&silent)),
-        Outboxes::table("outbox").in_database("killed", shard.url()),
-        Outboxes::table("outbox").in_database("well", db.url()),
-    ];
-    let (of_shard, of_others) = (Recorder::succeeding(), Recorder::succeeding());
-    let both = (of_shard.clone(), of_others.clone());
-    let recorder = Recorder::forgetful(move |call| {
-        let database = call.delivery.origin().and_then(|origin| origin.database());
-        let recorder = if database == Some("killed") {
-            both.0.clone()
-        } else {
-            both.1.clone()
-        };
-        async move { recorder.run(call.name, call.number, call.delivery).await }
-    });
-    let relay = relay!(db, TASKS, recorder; outboxes(all.clone()), outboxes_at_once(1), store_timeout(secs(600)), lease(secs(4))).spawn();
-    let orders = Orders::start(&vec![shard.clone(); 3]).await;
-    of_shard.started(200).await;
-    server.stop();
-    troubled(&relay, "killed").await;
-    db.publish(&Task::named("meanwhile")).await;
-    of_others.started(1).await;
-    server.start();
-    orders.more(100).await;
-    let account = orders.account(&shard, &of_shard).await;
-    assert_eq!(
-        (account.lost_together, account.handled_without_order),
-        (0, 0)
-    );
-    within(LONG, relay.shutdown()).await.expect("stops");
-}
-
-async fn another_database_has_one_connection_and_none_while_idle(db: Db) {
-    let ((_, proxy), gate) = (db.behind_a_proxy().await, Gate::closed());
-    let recorder = gated(&gate);
-    db.publish_all(&[Task::named("slow"), Task::named("quick")])
-        .await;
-    let other = Outboxes::table("outbox").in_database("other", db.url_through(&proxy));
-    let relay = relay!(db, TASKS, recorder; outboxes([other.clone()]));
-    let watched = async {
-        // The relay has claimed and settled, and holds a lease.
-        eventually(LONG, || db.count("1 = 1"), |left| *left == 1).await;
-        eventually(LONG, async || proxy.open(), |open| *open == 1).await;
-        gate.open();
-    };
-    assert_eq!(tokio::join!(drained(&relay), watched).0.delivered, 2);
-
-    let relay = relay.spawn();
-    db.publish(&Task::named("quick")).await;
-    all_delivered(&db).await;
-    eventually(LONG, async || proxy.open(), |open| *open == 0).await;
-    relay.shutdown().await.expect("stops");
-}
-
 #[outbox::handler(concurrency = 1)]
 async fn run_alone(
     task: Task,
@@ -537,40 +314,6 @@ async fn the_limits_of_a_handler_hold_for_all_outboxes(db: Db) {
         .await;
         assert_eq!((counts.delivered, counts.panicked), (40, 0));
     }
-}
-
-async fn new_databases_are_discovered_while_the_relay_runs(db: Db) {
-    let (shard, recorder) = (Db::sqlite().await, Recorder::succeeding());
-    let directory = Arc::new(Mutex::new(Ok(Vec::new())));
-    let answer = |answer: Result<Vec<Outboxes>, &'static str>| {
-        *directory.lock().expect("not poisoned") = answer
-    };
-    let asked = Arc::clone(&directory);
-    let find = move || std::future::ready(asked.lock().expect("not poisoned").clone());
-    let relay = relay!(db, TASKS, recorder; find_outboxes(find.clone())).spawn();
-    shard.publish(&Task::named("found")).await;
-    answer(Ok(vec![
-        Outboxes::table("outbox").in_database("shard", shard.url()),
-        Outboxes::table("no name").in_database("shard", shard.url()),
-        Outboxes::table("outbox").in_database("mistyped", "sqlit://x"),
-    ]));
-    all_delivered(&shard).await;
-    troubled(&relay, "database `mistyped` fails: invalid database URL").await;
-    troubled(&relay, "no name").await;
-
-    answer(Err("the directory is down"));
-    troubled(&relay, "the directory is down").await;
-    shard.publish(&Task::named("still")).await;
-    all_delivered(&shard).await;
-    answer(Ok(Vec::new()));
-    eventually(
-        LONG,
-        async || relay.health(),
-        |health| *health == Health::Live,
-    )
-    .await;
-    relay.shutdown().await.expect("stops");
-    assert_eq!(origins(&recorder), ["shard/outbox"]);
 }
 
 async fn a_stop_ends_handlers_after_their_grace(db: Db) {
