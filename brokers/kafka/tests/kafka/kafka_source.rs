@@ -26,7 +26,7 @@ use rdkafka::{
 };
 use tokio::time::sleep;
 
-use crate::{Broker, topic::Topic};
+use crate::{broker::Broker, topic::Topic};
 
 #[derive(Clone, outbox::FromRef)]
 struct App {

@@ -1,18 +1,18 @@
 //! Tests that forward messages from a database to a Kafka broker, which each test starts itself.
 
 mod apache;
+mod broker;
 mod context;
 mod debezium;
 mod kafka_source;
+mod mock;
 mod restore;
+mod settings;
 mod topic;
 mod trouble;
 
 use std::{
     collections::{HashMap, HashSet},
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    process::Command,
     time::Duration,
 };
 
@@ -23,42 +23,24 @@ use outbox_tests::{
     accounts::{AccountChanged, change},
     eventually,
     forwarding::{delivers, ends, forwarded, unavailable},
-    process::{Process, aws, free_port},
+    process::{aws, free_port},
     recorder::{OtherTask, TASK, Task},
-    relay, try_relay,
-    wait::{LONG, secs},
+    relay,
+    wait::LONG,
 };
-use rdkafka::{
-    ClientConfig, Message as _, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer as _},
-    message::Headers as _,
-    mocking::MockCluster,
-    producer::DefaultProducerContext,
-    types::{RDKafkaApiKey, RDKafkaRespErr},
-};
+use rdkafka::{ClientConfig, mocking::MockCluster, producer::DefaultProducerContext};
+
+use self::broker::{Broker, bucket, distinct};
 
 static ROUTER: outbox::Router<Kafka> = outbox::router![Task => Kafka];
 
 static IN_ORDER: outbox::Router<Kafka> = outbox::router![AccountChanged => Kafka];
-
-/// Sends each message in a separate call, and runs the calls concurrently.
-static CONCURRENT: outbox::Router<Kafka> =
-    outbox::router![Task => Kafka(batch = 1, concurrency = 8)];
 
 /// Two topics on one broker.
 static BOTH: outbox::Router<Kafka> = outbox::router![Task => Kafka, OtherTask => Kafka];
 
 /// Number of messages to forward in the tests that disrupt the broker.
 const MANY: usize = 20_000;
-
-struct Broker {
-    port: u16,
-    /// The port that the broker advertises to its clients.
-    advertised: u16,
-    /// The port of an S3-compatible server that stores the records. Without one, they are lost when the broker stops.
-    storage: Option<u16>,
-    process: Process,
-}
 
 fn config(servers: String) -> ClientConfig {
     let mut config = empty_config();
@@ -67,116 +49,17 @@ fn config(servers: String) -> ClientConfig {
     config
 }
 
-/// A record: its key, its value and its headers.
-type Record = (Option<String>, String, HashMap<String, String>);
-
-fn start(port: u16, advertised: u16, storage: Option<u16>) -> Process {
-    let program = std::env::var("OUTBOX_TEST_TANSU").expect("run this by scripts/test");
-    let url = |port| format!("tcp://127.0.0.1:{port}");
-    let mut command = Command::new(program);
-    command
-        .args(["broker", "--listener-url", &url(port)])
-        .args(["--advertised-listener-url", &url(advertised)])
-        .arg("--storage-engine");
-    match storage {
-        None => command.arg("memory://tansu/"),
-        Some(storage) => command
-            .arg("s3://kafka/")
-            .env("AWS_ENDPOINT", format!("http://127.0.0.1:{storage}"))
-            .env("AWS_ALLOW_HTTP", "true")
-            .env("AWS_REGION", "us-east-1")
-            .env("AWS_ACCESS_KEY_ID", "test")
-            .env("AWS_SECRET_ACCESS_KEY", "test")
-            .env("AWS_EC2_METADATA_DISABLED", "true"),
-    };
-    Process::start(&mut command)
+/// The first client decides how OpenSSL is initialized, so the tests' own clients do it as the crate does.
+fn empty_config() -> ClientConfig {
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
+    ClientConfig::new()
 }
 
-impl Broker {
-    async fn start() -> Self {
-        let port = free_port();
-        Self::with(port, port, None).await
-    }
-
-    async fn with(port: u16, advertised: u16, storage: Option<u16>) -> Self {
-        let process = start(port, advertised, storage);
-        let broker = Self {
-            port,
-            advertised,
-            storage,
-            process,
-        };
-        broker.answers().await;
-        broker
-    }
-
-    async fn restart(&mut self) {
-        self.process = start(self.port, self.advertised, self.storage);
-        self.answers().await;
-    }
-
-    async fn answers(&self) {
-        let connects = || async { TcpStream::connect(("127.0.0.1", self.port)).is_ok() };
-        eventually(LONG, connects, |answers| *answers).await;
-    }
-
-    fn config(&self) -> ClientConfig {
-        config(format!("127.0.0.1:{}", self.port))
-    }
-
-    /// The configuration for a broker that will be frozen or killed. Tansu advances a producer's sequence number before it stores the
-    /// records, so it can answer the retry of an interrupted write as a duplicate, which an idempotent producer takes for a success.
-    fn config_for_faults(&self) -> ClientConfig {
-        let mut config = self.config();
-        config.set("enable.idempotence", "false");
-        config
-    }
-
-    /// Returns all records of a topic, after waiting for `expected` distinct ones.
-    fn received(&self, topic: &str, expected: usize) -> Vec<Record> {
-        let mut config = empty_config();
-        config.set("bootstrap.servers", format!("127.0.0.1:{}", self.port));
-        config.set("group.id", "test");
-        // `poll` returns `None` for the result of an automatic commit, as it does after a timeout.
-        config.set("enable.auto.commit", "false");
-        let consumer: BaseConsumer = config.create().expect("a consumer");
-        let metadata = consumer
-            .fetch_metadata(Some(topic), LONG)
-            .expect("the topic");
-        let mut from_the_start = TopicPartitionList::new();
-        for partition in metadata.topics()[0].partitions() {
-            from_the_start
-                .add_partition_offset(topic, partition.id(), Offset::Beginning)
-                .expect("an offset");
-        }
-        consumer.assign(&from_the_start).expect("assigns");
-        let (mut records, mut ids) = (Vec::new(), HashSet::new());
-        while let Some(record) = consumer.poll(if ids.len() < expected { LONG } else { secs(1) }) {
-            let record = record.expect("a record");
-            let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("a text");
-            let headers = record.headers().expect("headers").iter();
-            let count = record.headers().expect("headers").count();
-            let headers = headers.map(|header| {
-                (
-                    header.key.to_owned(),
-                    text(header.value.unwrap_or_default()),
-                )
-            });
-            let headers: HashMap<_, _> = headers.collect();
-            assert_eq!(headers.len(), count, "a header is there twice");
-            ids.insert(headers.get("id").or(headers.get("ce_id")).cloned());
-            let value = text(record.payload().unwrap_or_default());
-            records.push((record.key().map(text), value, headers));
-        }
-        if ids.len() < expected {
-            // Shows whether the broker lacks the records, or only stopped answering this consumer.
-            for partition in metadata.topics()[0].partitions() {
-                let stored = consumer.fetch_watermarks(topic, partition.id(), LONG);
-                eprintln!("partition {} has the offsets {stored:?}", partition.id());
-            }
-        }
-        records
-    }
+fn mock_cluster(brokers: i32) -> MockCluster<'static, DefaultProducerContext> {
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
+    MockCluster::new(brokers).expect("a cluster")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,40 +110,6 @@ async fn a_record_has_the_key_payload_and_headers_of_the_message() {
         assert_eq!(headers["topic"], "billing");
         assert_eq!(headers["outbox-message-id"], headers[id_header]);
     }
-    db.remove().await;
-}
-
-#[tokio::test]
-async fn invalid_settings_and_topic_names_are_rejected_at_startup() {
-    let mut config = empty_config();
-    config.set("bootstrap.servers", "127.0.0.1:1");
-    for (name, value, expected) in [
-        ("acks", "0", "acks=all"),
-        ("acks", "00", "acks=all"),
-        ("request.required.acks", "0x0", "acks=all"),
-        ("topic.acks", "0", "acks=all"),
-        ("topic.request.required.acks", "0", "acks=all"),
-        ("sasl.pasword", "pa55", "`sasl.pasword`"),
-    ] {
-        let mut config = config.clone();
-        config.set(name, value).set("enable.idempotence", "false");
-        let error = Kafka::new(config).expect_err("is refused").to_string();
-        assert!(
-            error.contains(expected) && !error.contains("pa55"),
-            "{error}"
-        );
-    }
-    let db = Db::sqlite().await;
-    let kafka = Kafka::new(config)
-        .expect("a sink")
-        .topic(|_| "a b".to_owned());
-    let error = try_relay!(db, ROUTER, kafka)
-        .expect_err("is refused")
-        .to_string();
-    assert!(
-        error.contains("\"a b\" is not a valid Kafka topic name"),
-        "{error}"
-    );
     db.remove().await;
 }
 
@@ -365,110 +214,6 @@ async fn lose_answers(settings: &[(&str, &str)]) {
     db.remove().await;
 }
 
-/// Counts the distinct messages among these records.
-fn distinct(records: &[Record]) -> usize {
-    let messages = records
-        .iter()
-        .map(|(_, value, headers)| (value, &headers["id"]));
-    messages.collect::<HashSet<_>>().len()
-}
-
-/// Returns two mock brokers and a sink for them. Each broker leads one partition of each topic.
-fn mocked() -> (MockCluster<'static, DefaultProducerContext>, Kafka) {
-    let brokers = mock_cluster(2);
-    for topic in ["lab.task", "lab.errand"] {
-        brokers.create_topic(topic, 2, 1).expect("a topic");
-        for broker in [1, 2] {
-            let leads = brokers.partition_leader(topic, broker - 1, Some(broker));
-            leads.expect("a partition");
-        }
-    }
-    let kafka = Kafka::new(config(brokers.bootstrap_servers())).expect("a sink");
-    (brokers, kafka)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn temporary_broker_errors_cost_no_attempt() {
-    use RDKafkaRespErr::*;
-    let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
-    let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
-    let refusals = [
-        RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
-        RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-        RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED,
-        RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED,
-        RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART,
-        // The following errors are fatal to the producer.
-        RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH,
-        RD_KAFKA_RESP_ERR_PRODUCER_FENCED,
-        RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
-        RD_KAFKA_RESP_ERR_UNKNOWN_PRODUCER_ID,
-    ];
-    for refusal in refusals {
-        brokers.request_errors(RDKafkaApiKey::Produce, &[refusal]);
-        db.publish_all(&Task::numbered(20)).await;
-        forwarded(&db).await;
-    }
-    ends(&db, relay, 20 * refusals.len(), 0).await;
-    db.remove().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_record_does_not_fail_the_rest_of_its_batch() {
-    let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
-    // The first rejection applies to the whole batch, and the second to the first record that is resent alone.
-    let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD;
-    brokers.request_errors(RDKafkaApiKey::Produce, &[refusal; 2]);
-    db.publish_all(&Task::numbered(20)).await;
-    let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
-    forwarded(&db).await;
-    let counts = relay.shutdown().await.expect("stops");
-    // If the client was slow, both rejections may have applied to batches, in which case nothing is dead-lettered.
-    assert!(counts.dead <= 1, "{counts:?}");
-    assert_eq!(counts.delivered + counts.dead, 20, "{counts:?}");
-    db.remove().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_record_does_not_fail_records_of_concurrent_calls() {
-    use RDKafkaRespErr::*;
-    for refusal in [
-        RD_KAFKA_RESP_ERR_INVALID_RECORD,
-        RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE,
-    ] {
-        let (db, (brokers, _)) = (Db::sqlite().await, mocked());
-        // The batch is sent only when it has the records of all eight calls, so both rejections could affect all of them.
-        let mut config = config(brokers.bootstrap_servers());
-        config.set("batch.num.messages", "8");
-        config.set("linger.ms", "10000");
-        config.set("message.timeout.ms", "30000");
-        brokers.request_errors(RDKafkaApiKey::Produce, &[refusal; 2]);
-        db.publish_all(&Task::numbered(8)).await;
-        let kafka = Kafka::new(config).expect("a sink");
-        let relay = relay!(db, CONCURRENT, kafka; max_attempts(1)).spawn();
-        ends(&db, relay, 7, 1).await;
-        db.remove().await;
-    }
-}
-
-/// librdkafka's mock cluster stands in for a KRaft broker, which reports a topic as unknown while it creates it.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_check_waits_for_a_topic_that_is_being_created() {
-    use RDKafkaRespErr::*;
-    let (brokers, kafka) = mocked();
-    let answer = |error| brokers.topic_error(TASK, error).expect("a topic");
-    answer(RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART);
-    let missing = kafka.check(TASK).await.expect_err("is never created");
-    assert!(!missing.is_unavailable(), "{missing}");
-    assert!(missing.to_string().contains("does not exist"), "{missing}");
-    // The check advances only while it is awaited, so a slow machine can't use up its attempts here.
-    let mut check = std::pin::pin!(kafka.check(TASK));
-    let early = tokio::time::timeout(secs(1), &mut check).await;
-    assert!(early.is_err(), "{early:?}");
-    answer(RD_KAFKA_RESP_ERR_NO_ERROR);
-    check.await.expect("the topic exists now");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server; run scripts/test"]
 async fn a_relay_starts_while_the_broker_is_down() {
@@ -486,102 +231,6 @@ async fn a_relay_starts_while_the_broker_is_down() {
     let broker = Broker::with(port, port, None).await;
     ends(&db, relay, 1, 0).await;
     assert_eq!(distinct(&broker.received(TASK, 1)), 1);
-    db.remove().await;
-}
-
-#[test]
-fn a_setting_under_its_other_name_overrides_the_default() {
-    for timeout in ["delivery.timeout.ms", "topic.message.timeout.ms"] {
-        // Settings reach librdkafka in a random order, so a default that competes with them wins only sometimes.
-        for _ in 0..20 {
-            let mut config = ClientConfig::new();
-            // librdkafka rejects these two values together, but accepts each one with the sink's default for the other setting.
-            config.set(timeout, "100");
-            config.set("queue.buffering.max.ms", "200");
-            let error = Kafka::new(config).expect_err("both settings apply");
-            assert!(error.to_string().contains("greater than"), "{error}");
-        }
-    }
-}
-
-#[test]
-fn explicit_acks_may_come_with_settings_that_exclude_idempotence() {
-    for (acks, retries) in [("1", "5"), ("all", "0")] {
-        let mut config = ClientConfig::new();
-        config.set("acks", acks).set("retries", retries);
-        Kafka::new(config).expect("a sink without idempotence");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_are_partitioned_by_crc32_unless_murmur2_is_chosen() {
-    const PARTITIONS: i32 = 7;
-    // The hashes of "foobar". Java's client drops the sign bit of its hash.
-    let (crc32, murmur2) = (0x9ef6_1f95_u32, -790_332_482_i32 & i32::MAX);
-    let by_crc32 = (crc32 % PARTITIONS.cast_unsigned()).cast_signed();
-    assert_ne!(by_crc32, murmur2 % PARTITIONS);
-    for (partitioner, expected) in [
-        (None, by_crc32),
-        (Some("murmur2_random"), murmur2 % PARTITIONS),
-    ] {
-        let (db, brokers) = (Db::sqlite().await, mock_cluster(1));
-        brokers.create_topic(TASK, PARTITIONS, 1).expect("a topic");
-        let mut config = config(brokers.bootstrap_servers());
-        let consumer: BaseConsumer = config.create().expect("a consumer");
-        if let Some(partitioner) = partitioner {
-            config.set("partitioner", partitioner);
-        }
-        db.publish(&Task::named("foobar")).await;
-        let kafka = Kafka::new(config).expect("a sink");
-        ends(&db, relay!(db, ROUTER, kafka).spawn(), 1, 0).await;
-        let offsets = consumer.fetch_watermarks(TASK, expected, LONG);
-        assert!(offsets.expect("offsets").1 > 0, "{partitioner:?}");
-        db.remove().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_unavailable_topic_does_not_block_other_topics() {
-    let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
-    let refuse = |error| brokers.topic_error("lab.errand", error).expect("a topic");
-    refuse(RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
-    let relay = relay!(db, BOTH, kafka; max_attempts(1)).spawn();
-    db.insert_tasks("lab.errand", 100).await;
-    unavailable(&relay, "lab.errand").await;
-    db.publish_all(&Task::numbered(1_000)).await;
-    delivers(&relay, 999).await;
-    assert_eq!(db.count("topic = 'lab.errand'").await, 100);
-    refuse(RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
-    ends(&db, relay, 1_100, 0).await;
-    db.remove().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_partition_without_a_broker_delays_only_its_own_records() {
-    let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
-    let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
-    brokers.broker_down(2).expect("a broker");
-    // Each message has a different key.
-    let tasks = (0..100).map(|number| Task::named(&number.to_string()));
-    db.publish_all(&tasks.collect::<Vec<_>>()).await;
-    unavailable(&relay, "lab.task").await;
-    let delivered = relay.counts().delivered;
-    assert!((20..80).contains(&delivered), "{delivered}");
-    brokers.broker_up(2).expect("a broker");
-    ends(&db, relay, 100, 0).await;
-    db.remove().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_sink_waits_when_the_client_queue_is_full() {
-    let (db, (brokers, _)) = (Db::sqlite().await, mocked());
-    let mut config = config(brokers.bootstrap_servers());
-    config.set("queue.buffering.max.messages", "50");
-    config.set("message.timeout.ms", "30000");
-    let relay = relay!(db, ROUTER, Kafka::new(config).expect("a sink"); max_attempts(1));
-    db.publish_all(&Task::numbered(500)).await;
-    let counts = ends(&db, relay.spawn(), 500, 0).await;
-    assert_eq!(counts.released, 0, "{counts:?}");
     db.remove().await;
 }
 
@@ -604,31 +253,4 @@ async fn a_killed_broker_loses_nothing() {
     let received = broker.received("lab.task", MANY);
     assert_eq!(distinct(&received), MANY, "of {} records", received.len());
     db.remove().await;
-}
-
-/// Creates the S3 bucket in which the broker stores its records.
-async fn bucket(port: u16) {
-    let made = || async {
-        let mut server = TcpStream::connect(("127.0.0.1", port)).ok()?;
-        let request = "PUT /kafka HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-        server.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        server.read_to_string(&mut answer).ok()?;
-        Some(answer)
-    };
-    let is_made = |answer: &Option<String>| answer.as_ref().is_some_and(|a| a.contains(" 200 "));
-    eventually(LONG, made, is_made).await;
-}
-
-/// The first client decides how OpenSSL is initialized, so the tests' own clients do it as the crate does.
-fn empty_config() -> ClientConfig {
-    #[cfg(feature = "ssl")]
-    openssl_sys::init();
-    ClientConfig::new()
-}
-
-fn mock_cluster(brokers: i32) -> MockCluster<'static, DefaultProducerContext> {
-    #[cfg(feature = "ssl")]
-    openssl_sys::init();
-    MockCluster::new(brokers).expect("a cluster")
 }

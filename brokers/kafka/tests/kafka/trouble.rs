@@ -23,7 +23,7 @@ use rdkafka::{
     types::{RDKafkaApiKey, RDKafkaRespErr},
 };
 
-use crate::{BOTH, Broker, ROUTER, config, empty_config, mock_cluster, mocked};
+use crate::{BOTH, ROUTER, broker::Broker, config, empty_config, mock::mocked, mock_cluster};
 
 /// A configuration that leaves the timeouts to the sink.
 fn defaults(servers: String) -> ClientConfig {
