@@ -3,7 +3,7 @@
 use outbox_rabbitmq::RabbitMq;
 use outbox_tests::{Db, try_relay};
 
-use crate::{Client, Server, to};
+use crate::{client::Client, server::Server, to};
 
 #[outbox::event(prefix = "doors", ordered)]
 enum Door {

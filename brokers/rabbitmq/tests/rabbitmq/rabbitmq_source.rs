@@ -13,13 +13,14 @@ use outbox_tests::{
     Proxy,
     crossing::{self, Crossing},
     eventually,
+    process::free_port,
     sources::{self, after, batch, foreign, gaps, lags, numbers, refuses, take},
     wait::{LONG, millis, secs, within},
 };
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::{Client, Server, to};
+use crate::{client::Client, server::Server, to};
 
 fn source(port: u16, queue: &str) -> RabbitMqSource {
     RabbitMqSource::new("tasks", format!("amqp://127.0.0.1:{port}"), queue).prefetch(40)
@@ -138,7 +139,7 @@ pub(crate) async fn a_relay_starts_while_rabbitmq_is_down_and_receives_what_the_
     server: &Server,
 ) {
     declare(server, "round-trip", "classic").await;
-    let proxy = Proxy::to("127.0.0.1", crate::free_port()).await;
+    let proxy = Proxy::to("127.0.0.1", free_port()).await;
     let (sink, source) = (to(server, "round-trip"), source(proxy.port(), "round-trip"));
     let recovery = async { proxy.move_to(server.ports[0]) };
     sources::starts_while_down(sink.clone(), source.clone(), recovery).await;

@@ -13,7 +13,7 @@ use outbox_tests::{
     wait::{LONG, secs},
 };
 
-use crate::{BOTH, Client, ROUTER, Server, to};
+use crate::{BOTH, ROUTER, client::Client, server::Server, to};
 
 /// How long the sink waits for a confirmation.
 const TIMEOUT: std::time::Duration = secs(30);
