@@ -1,12 +1,12 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 //!
 //! Renewals and heartbeats have a connection of their own. All other tasks share one, and spares are opened while they wait for it too long.
-//! A shared session waits only briefly for a lock, and `with_session!` then repeats the operation up to the task's own limit. **Every
+//! A borrowed session waits only briefly for a lock, and `with_session!` then repeats the operation up to the task's own limit. **Every
 //! operation must therefore be safe to repeat after a lock error.** On SQLite, each task keeps a connection of its own.
 
+mod lender;
 mod operation;
 pub(super) mod server;
-mod shared;
 mod stopping;
 
 use std::{
@@ -19,8 +19,8 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-pub(super) use self::{operation::with_session, shared::SharedSessions, stopping::until_stopped};
-use self::{server::ServerTracker, shared::Slot};
+pub(super) use self::{lender::SessionLender, operation::with_session, stopping::until_stopped};
+use self::{lender::Slot, server::ServerTracker};
 use super::support::breaks::Breaks;
 use crate::{
     Error,
@@ -28,7 +28,7 @@ use crate::{
     store::{DbTime, Fault, Limits, ServerId, Session, Store, fault, is_forbidden, is_outdated},
 };
 
-/// One task's access to the database, through a session of its own or through shared ones.
+/// One task's access to the database, through a session of its own or through borrowed ones.
 pub(super) struct Connection {
     store: Arc<dyn Store>,
     tracker: Arc<ServerTracker>,
@@ -38,12 +38,12 @@ pub(super) struct Connection {
     reports_moves: bool,
     /// The server of the previous operation.
     server: Option<ServerId>,
-    /// How many shared sessions had been lost by then.
+    /// How many of the lender's sessions had been lost by then.
     losses: u64,
-    /// Holds the session between operations, if this task shares it with others.
-    shared: Option<Arc<SharedSessions>>,
-    /// Whether the last operation left a session in `shared`.
-    has_shared: bool,
+    /// Holds the session between operations, unless this task has one of its own.
+    lender: Option<Arc<SessionLender>>,
+    /// Whether the last operation left a session with the lender.
+    has_returned_session: bool,
     /// Whether the most recently taken session was newly opened.
     is_new: bool,
     /// When this task last took a session.
@@ -115,8 +115,8 @@ impl Connection {
             server: None,
             losses: 0,
             session: None,
-            shared: None,
-            has_shared: false,
+            lender: None,
+            has_returned_session: false,
             is_new: false,
             taken_at: Instant::now(),
             limits: limits.into(),
@@ -125,10 +125,10 @@ impl Connection {
 
     /// Connects, unless there is a connection already. Safe to cancel.
     pub(super) async fn connect(&mut self) -> Result<(), Error> {
-        let shared = self.lock_shared().await;
+        let slot = self.borrow_session().await;
         let session = self.take().await?;
         self.keep(session);
-        self.unlock_shared(shared);
+        self.return_session(slot);
         Ok(())
     }
 
@@ -143,11 +143,11 @@ impl Connection {
 
     /// Fails if the server has become read-only. Returns the database's time.
     pub(super) async fn check_server(&mut self) -> Result<DbTime, Error> {
-        let shared = self.lock_shared().await;
+        let slot = self.borrow_session().await;
         let mut session = self.take().await?;
         let now = self.check(&mut session).await?;
         self.keep(session);
-        self.unlock_shared(shared);
+        self.return_session(slot);
         Ok(now)
     }
 
@@ -159,36 +159,36 @@ impl Connection {
         }
     }
 
-    /// Makes the connection use the given shared session instead of its own.
-    pub(super) fn sharing(self, shared: Option<Arc<SharedSessions>>) -> Self {
-        Self { shared, ..self }
+    /// Makes the connection borrow a session for each operation, instead of keeping its own.
+    pub(super) fn borrowing_from(self, lender: Option<Arc<SessionLender>>) -> Self {
+        Self { lender, ..self }
     }
 
-    /// Waits for a shared session, if this connection uses them, and moves it into this connection.
-    async fn lock_shared(&mut self) -> Option<Slot> {
+    /// Waits for a session of the lender, if there is a lender, and moves it into this connection.
+    async fn borrow_session(&mut self) -> Option<Slot> {
         stopping::before_operation().await;
-        let (session, slot) = Box::pin(self.shared.as_ref()?.borrow()).await;
+        let (session, slot) = Box::pin(self.lender.as_ref()?.borrow()).await;
         self.session = session;
-        self.has_shared = false;
+        self.has_returned_session = false;
         Some(slot)
     }
 
-    fn unlock_shared(&mut self, slot: Option<Slot>) {
-        if let Some((shared, slot)) = self.shared.as_ref().zip(slot) {
-            self.has_shared = self.session.is_some();
-            shared.give_back(self.session.take(), slot);
+    fn return_session(&mut self, slot: Option<Slot>) {
+        if let Some((lender, slot)) = self.lender.as_ref().zip(slot) {
+            self.has_returned_session = self.session.is_some();
+            lender.give_back(self.session.take(), slot);
         }
     }
 
-    /// Makes the next operation use a new session, even if sessions are shared.
+    /// Makes the next operation use a new session, even if sessions are borrowed.
     pub(super) async fn replace(&mut self) {
-        match &self.shared {
-            Some(shared) => drop(shared.replacements.fetch_add(1, Relaxed)),
+        match &self.lender {
+            Some(lender) => drop(lender.replacements.fetch_add(1, Relaxed)),
             None => self.close().await,
         }
     }
 
-    /// Returns the pause before another try of an operation that found a lock. A shared session waits only briefly for a lock, so a
+    /// Returns the pause before another try of an operation that found a lock. A borrowed session waits only briefly for a lock, so a
     /// task with a longer limit spends the rest of it on retries, between which the other tasks use the session.
     fn lock_retry(&self, error: Option<&Error>, began: Instant) -> Option<Duration> {
         let error = error?;
@@ -224,23 +224,23 @@ impl Connection {
     }
 
     fn has_new_losses(&mut self) -> bool {
-        let losses = self.transparent().map_or(0, SharedSessions::losses);
+        let losses = self.transparent().map_or(0, SessionLender::losses);
         std::mem::replace(&mut self.losses, losses) != losses
     }
 
-    fn transparent(&self) -> Option<&SharedSessions> {
-        self.shared
+    fn transparent(&self) -> Option<&SessionLender> {
+        self.lender
             .as_deref()
-            .filter(|shared| shared.is_transparent)
+            .filter(|lender| lender.is_transparent)
     }
 
     /// Changes whenever the open sessions have to be replaced.
     fn generation(&self) -> u64 {
         self.tracker.generation()
             + self
-                .shared
+                .lender
                 .as_ref()
-                .map_or(0, |shared| shared.replacements.load(Relaxed))
+                .map_or(0, |lender| lender.replacements.load(Relaxed))
     }
 
     fn is_checked(&self, session: &OpenSession) -> bool {
@@ -300,9 +300,9 @@ impl Connection {
             ignores_read_only: self.tracker.ignores_read_only,
             is_replaceable: true,
             ..self
-                .shared
+                .lender
                 .as_ref()
-                .map_or(self.limits, |shared| shared.limits)
+                .map_or(self.limits, |lender| lender.limits)
         };
         let _expected = self.breaks.expect(self.late_at());
         self.tracker.prepare_login().await?;
@@ -415,8 +415,8 @@ impl Connection {
             self.keep(session);
         } else {
             self.tracker.lost_connection();
-            if let Some(shared) = &self.shared {
-                shared.lost_one();
+            if let Some(lender) = &self.lender {
+                lender.lost_one();
                 // This task learns of the loss through the error.
                 self.has_new_losses();
             }
@@ -426,7 +426,7 @@ impl Connection {
 
     /// Whether the last operation left a session that the next one can use.
     pub(super) fn is_usable(&self) -> bool {
-        self.session.is_some() || self.has_shared
+        self.session.is_some() || self.has_returned_session
     }
 
     /// Classifies the error of the last operation. If there is no usable session, the fault is always a connection fault: an
@@ -444,7 +444,7 @@ impl Connection {
         matches!(self.fault(error), Fault::Connection | Fault::Busy)
     }
 
-    /// Leaves shared sessions open for the other tasks.
+    /// Leaves the lender's sessions open for the other tasks.
     pub(super) async fn close(&mut self) {
         if let Some(OpenSession { session, .. }) = self.session.take() {
             let close = async {

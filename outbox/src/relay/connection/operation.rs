@@ -80,7 +80,7 @@ impl Connection {
     ) -> Result<(), Error> {
         let began = Instant::now();
         loop {
-            let shared = self.lock_shared().await;
+            let slot = self.borrow_session().await;
             let (result, again) = match self.take().await {
                 Err(error) => (Err(error), false),
                 Ok(mut session) => {
@@ -89,7 +89,7 @@ impl Connection {
                     (result, again)
                 }
             };
-            self.unlock_shared(shared);
+            self.return_session(slot);
             match self.lock_retry(result.as_ref().err(), began) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None if again => {}

@@ -35,7 +35,7 @@ use crate::{
     handler::origin::Origin,
     relay::{
         Counts, Health, Mode,
-        connection::{SharedSessions, with_short_lock_wait, within},
+        connection::{SessionLender, with_short_lock_wait, within},
         run::{Common, Run},
         setup::{Setup, assemble::setup_of, one_of_many::OneOfMany},
         status::health::Operation,
@@ -471,7 +471,7 @@ impl Turns {
             origin: self.origin.clone(),
             has_turn: watch::Sender::new(false),
             claiming: RwLock::default(),
-            session: SharedSessions::single(with_short_lock_wait(setup.config.store_timeout)),
+            session: SessionLender::single(with_short_lock_wait(setup.config.store_timeout)),
         });
         Ok(setup)
     }

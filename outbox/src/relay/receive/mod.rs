@@ -28,7 +28,7 @@ use uuid::Uuid;
 use self::{progress::Progress, read::Reading, writer::Writer};
 use super::{
     builder::sources::Plan,
-    connection::{Connection, SharedSessions, until_stopped, with_session},
+    connection::{Connection, SessionLender, until_stopped, with_session},
     scheduler::backoff::Backoff,
     state::{context::RunContext, wake::Wake},
     status::{health::Operation, sources::SourceState},
@@ -65,11 +65,11 @@ impl<E: Into<SourceError>> From<E> for Interruption {
 /// Receives from one source. Ends as soon as the shutdown begins, so that another relay can take over during the grace period.
 pub(super) async fn run(run: &RunContext, wake: &Wake, plan: &Plan) {
     let limit = run.setup.config.store_timeout;
-    let session = SharedSessions::single(limit.into());
+    let session = SessionLender::single(limit.into());
     let connection = || {
         run.setup
             .connection(limit)
-            .sharing(Some(Arc::clone(&session)))
+            .borrowing_from(Some(Arc::clone(&session)))
     };
     let mut task = Task {
         run,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Setup;
 use crate::{
     Error,
-    relay::connection::{Connection, SharedSessions, with_short_lock_wait},
+    relay::connection::{Connection, SessionLender, with_short_lock_wait},
     store::Limits,
 };
 
@@ -38,7 +38,7 @@ impl Setup {
     }
 
     /// The sessions for the tasks of a new run.
-    pub(in crate::relay) fn shared_sessions(&self) -> Option<Arc<SharedSessions>> {
+    pub(in crate::relay) fn session_lender(&self) -> Option<Arc<SessionLender>> {
         if let Some(one) = &self.one_of_many {
             return Some(Arc::clone(&one.session));
         }
@@ -49,6 +49,6 @@ impl Setup {
             .saturating_sub(self.fewest_connections());
         self.store
             .has_scarce_connections()
-            .then(|| SharedSessions::with_spares(limits, spares.min(MOST_SPARES)))
+            .then(|| SessionLender::with_spares(limits, spares.min(MOST_SPARES)))
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, SharedSessions, with_short_lock_wait},
+        connection::{Connection, SessionLender, with_short_lock_wait},
         setup::{Setup, served::Served},
         status::{counts::Counters, health::Running},
     },
@@ -32,7 +32,7 @@ pub(crate) struct RunContext {
     /// Cancelled to stop claiming, and to release the messages that have not started.
     pub(crate) stop: CancellationToken,
     /// `None` if each task has a connection of its own.
-    pub(crate) sessions: Option<Arc<SharedSessions>>,
+    pub(crate) sessions: Option<Arc<SessionLender>>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) activity: Activity,
     pub(crate) registration: RegistrationState,
@@ -54,7 +54,7 @@ impl RunContext {
             setup: Arc::clone(setup),
             mode,
             stop,
-            sessions: setup.shared_sessions(),
+            sessions: setup.session_lender(),
             counters,
             activity: Activity::default(),
             registration: RegistrationState::default(),
@@ -65,7 +65,9 @@ impl RunContext {
 
     /// A connection for one of the run's tasks.
     pub(crate) fn connection(&self, limits: impl Into<Limits>) -> Connection {
-        self.setup.connection(limits).sharing(self.sessions.clone())
+        self.setup
+            .connection(limits)
+            .borrowing_from(self.sessions.clone())
     }
 
     /// A connection on which to wait for a [locked row](crate::relay::scheduler::locked_rows). If the relay may open no further one,
@@ -76,7 +78,7 @@ impl RunContext {
         if self
             .sessions
             .as_ref()
-            .is_some_and(|shared| !shared.has_spares())
+            .is_some_and(|lender| !lender.has_spares())
         {
             return self.connection(with_short_lock_wait(timeout));
         }

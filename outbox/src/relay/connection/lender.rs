@@ -1,4 +1,4 @@
-//! The sessions that several tasks share.
+//! Lends sessions to tasks, for one operation at a time.
 //!
 //! Tasks use one *main* session, one at a time. If they spend too much time waiting for it, *spare* sessions are opened in the background.
 //! Spares are used only while that congestion lasts, or the occasional collision would keep them open forever.
@@ -29,7 +29,7 @@ const SPARE_WANTED_AFTER: Duration = Duration::from_millis(5);
 /// The pause after the server has refused a spare.
 const REFUSED_FOR: Duration = Duration::from_secs(5);
 
-pub(in crate::relay) struct SharedSessions {
+pub(in crate::relay) struct SessionLender {
     main: Arc<sync::Mutex<Kept>>,
     /// The limits to set on the server, regardless of which task connects.
     pub(super) limits: Limits,
@@ -54,7 +54,7 @@ pub(in crate::relay) enum Slot {
     Spare(OwnedSemaphorePermit),
 }
 
-impl SharedSessions {
+impl SessionLender {
     /// A single session, for a source or for one of many outboxes.
     pub(in crate::relay) fn single(limits: Limits) -> Arc<Self> {
         Self::new(limits, 0, false)
@@ -163,24 +163,24 @@ impl SharedSessions {
 impl Connection {
     /// Opens spares on demand, and closes unused ones. The relay works without them, so a failure is only logged.
     pub(in crate::relay) async fn maintain_spares(mut self) {
-        let Some(shared) = self.shared.clone() else {
+        let Some(lender) = self.lender.clone() else {
             return;
         };
-        let permits = Arc::new(Semaphore::new(shared.most_spares));
+        let permits = Arc::new(Semaphore::new(lender.most_spares));
         loop {
-            let wanted = timeout(SPARE_KEPT_FOR / 2, shared.spare_wanted.notified());
+            let wanted = timeout(SPARE_KEPT_FOR / 2, lender.spare_wanted.notified());
             if wanted.await.is_ok()
                 && let Ok(permit) = Arc::clone(&permits).try_acquire_owned()
             {
                 match self.open().await {
-                    Ok(spare) => shared.give_back(Some(spare), Slot::Spare(permit)),
+                    Ok(spare) => lender.give_back(Some(spare), Slot::Spare(permit)),
                     Err(error) => {
                         tracing::debug!("continuing without a further connection: {error}");
                         sleep(REFUSED_FOR).await;
                     }
                 }
             }
-            shared.close_spares(SPARE_KEPT_FOR).await;
+            lender.close_spares(SPARE_KEPT_FOR).await;
         }
     }
 }
