@@ -42,7 +42,7 @@ const ALARM: &str = "RabbitMQ blocks all publishers because of a memory or disk 
 type Attempt = OnceCell<Result<Arc<Connection>, String>>;
 
 #[derive(Default)]
-pub(crate) struct Shared(Mutex<Arc<Attempt>>);
+pub(crate) struct CurrentConnection(Mutex<Arc<Attempt>>);
 
 /// An open connection. After it has been replaced, it closes when its last call ends.
 struct Connection {
@@ -68,7 +68,7 @@ pub(crate) struct Channel {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Shared {
+impl CurrentConnection {
     /// Returns an idle or a new channel, or the reason why RabbitMQ is unavailable.
     pub(crate) async fn channel(&self, server: &Server) -> Result<Channel, String> {
         let attempt = self.attempt();

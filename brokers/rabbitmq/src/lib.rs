@@ -19,7 +19,7 @@ use outbox::{
 pub use self::source::{RabbitMqReader, RabbitMqSource};
 use self::{
     channel::{Route, Sent, channel_error},
-    connection::Shared,
+    connection::CurrentConnection,
     server::Server,
 };
 
@@ -41,7 +41,7 @@ pub struct RabbitMq {
     exchange: Arc<str>,
     routing_key: Arc<dyn Fn(&str) -> String + Send + Sync>,
     largest: usize,
-    connection: Arc<Shared>,
+    connection: Arc<CurrentConnection>,
 }
 
 impl RabbitMq {
@@ -200,7 +200,7 @@ impl RabbitMq {
             };
             if channel_error(&error).is_none() && own_connection.is_none() {
                 // The server has closed the shared connection, perhaps for a message of another call.
-                own_connection = Some(Shared::default());
+                own_connection = Some(CurrentConnection::default());
             } else if let [_] = messages[..]
                 && let Some(message) = messages.pop()
             {

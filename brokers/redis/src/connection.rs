@@ -22,7 +22,7 @@ pub(crate) const USUAL_CAUSES: &str = "check the network, and whether the server
 /// An attempt to connect. All calls that wait for it get its result.
 type Attempt = OnceCell<Result<Ready, RedisError>>;
 
-pub(crate) struct Shared {
+pub(crate) struct CurrentConnection {
     client: Client,
     current: Mutex<Arc<Attempt>>,
     /// The server's last answer, which stays valid while the server withholds a newer one.
@@ -77,7 +77,7 @@ impl Settings {
     }
 }
 
-impl Shared {
+impl CurrentConnection {
     pub(crate) fn new(client: Client) -> Self {
         #[cfg(feature = "tls-rustls")]
         if let redis::ConnectionAddr::TcpTls { .. } = client.get_connection_info().addr() {

@@ -13,7 +13,7 @@ use outbox::{
 use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind};
 use tokio::time::timeout;
 
-use self::connection::{Allowed, Shared, TO_ANSWER, USUAL_CAUSES, no_reply};
+use self::connection::{Allowed, CurrentConnection, TO_ANSWER, USUAL_CAUSES, no_reply};
 pub use self::source::{RedisReader, RedisSource};
 
 const BROKER: &str = "Redis";
@@ -24,7 +24,7 @@ const BATCH: usize = 500;
 /// A sink that sends messages to Redis Streams. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Redis {
-    connection: Arc<Shared>,
+    connection: Arc<CurrentConnection>,
     stream: Arc<dyn Fn(&str) -> String + Send + Sync>,
     max_len: Option<usize>,
     allowed: Allowed,
@@ -43,7 +43,7 @@ impl Redis {
     #[must_use]
     pub fn new(client: Client) -> Self {
         Self {
-            connection: Arc::new(Shared::new(client)),
+            connection: Arc::new(CurrentConnection::new(client)),
             stream: Arc::new(str::to_owned),
             max_len: None,
             allowed: Allowed::default(),

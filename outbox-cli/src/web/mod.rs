@@ -110,7 +110,7 @@ impl Page {
 
     /// Refuses the port of another server even on a different IP address, because firewall rules often name only the port.
     #[cfg(feature = "relay")]
-    pub(crate) fn refuse_shared_port(&self, other: Option<u16>, owner: &str) -> Result<(), Wrong> {
+    pub(crate) fn refuse_same_port(&self, other: Option<u16>, owner: &str) -> Result<(), Wrong> {
         let port = match &self.mode {
             Mode::Local { .. } => return Ok(()),
             Mode::Proxy(proxy) => match &proxy.address {

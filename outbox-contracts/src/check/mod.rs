@@ -24,7 +24,7 @@ pub use self::{
     report::{Finding, Kind, Report, Verdict},
     stored::{Live, Relay, Route, Stored},
 };
-use crate::{build::Build, schema::SharedBudget, service::Service};
+use crate::{build::Build, schema::CheckBudget, service::Service};
 
 /// What the user knows beyond the files.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +61,7 @@ pub fn check_builds(
     live: Option<&Live>,
     options: &Options,
 ) -> Report {
-    let _budget = SharedBudget::begin();
+    let _budget = CheckBudget::begin();
     let files = deployed
         .iter()
         .enumerate()

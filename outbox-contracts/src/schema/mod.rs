@@ -60,7 +60,7 @@ pub use self::{
     types::Declaration,
 };
 pub(crate) use self::{
-    compare::SharedBudget,
+    compare::CheckBudget,
     fields::Fields,
     rules::has_rules,
     terms::{key_name, same_key},

@@ -180,11 +180,11 @@ impl Purging {
             Some(time) => time,
             None => session.now().await?,
         };
-        let has_shared_tables = !matches!(queues, Queues::Topic(_));
+        let has_queueless_tables = !matches!(queues, Queues::Topic(_));
         // Targets are processed from the end of the list.
         let mut left = Vec::new();
         if let Some(age) = ages.journal
-            && has_shared_tables
+            && has_queueless_tables
         {
             left.push(PurgeTarget {
                 kind: PurgeKind::Journal,
@@ -192,7 +192,7 @@ impl Purging {
             });
         }
         if let Some(age) = ages.inbox
-            && has_shared_tables
+            && has_queueless_tables
             && session.has_inbox().await?
         {
             left.push(PurgeTarget {

@@ -126,7 +126,7 @@ pub(crate) use self::{
         register::{
             ALIVE, FORGET_AFTER, FailingMessages, Participation, Registration, RouteReport,
         },
-        retentions::{INBOX, SharedTable},
+        retentions::{INBOX, QueuelessTable},
         routes::InLanes,
         scan::{SAMPLE_IDS, ScannedRow},
         services::{Changes, Decide, Started, Topics},

@@ -20,7 +20,7 @@ pub(super) fn of(event: Event, headers: &HeaderMap, body: Vec<u8>, endpoint: &En
         Some(id) => record.guessed_id(id),
         None => record,
     };
-    if let Some(id) = event.shared_id {
+    if let Some(id) = event.common_id {
         record = record.event_id(id);
     }
     if let Some(topic) = event.topic {

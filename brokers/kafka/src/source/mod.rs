@@ -155,10 +155,10 @@ impl Source for KafkaSource {
             })
             .await?
         };
-        let shared = observer.run(|observer, _| Ok(Arc::clone(observer))).await?;
+        let for_member = observer.run(|observer, _| Ok(Arc::clone(observer))).await?;
         Ok(KafkaReader {
             member: Worker::start(move || {
-                Member::new(&config, context, &topics, shared, start.checkpoint)
+                Member::new(&config, context, &topics, for_member, start.checkpoint)
             })
             .await?,
             observer,

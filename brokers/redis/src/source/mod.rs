@@ -9,7 +9,7 @@ use outbox::source::{Options, Source, SourceError, Start};
 use redis::Client;
 
 pub use self::reader::RedisReader;
-use crate::connection::{Allowed, Shared};
+use crate::connection::{Allowed, CurrentConnection};
 
 /// A source that reads Redis Streams. See [Receive](crate#receive).
 #[derive(Clone)]
@@ -89,7 +89,9 @@ impl Source for RedisSource {
     }
 
     async fn check_connection(&self) -> Result<(), SourceError> {
-        let connection = Shared::new(self.client.clone()).checked(self.allowed).await;
+        let connection = CurrentConnection::new(self.client.clone())
+            .checked(self.allowed)
+            .await;
         Ok(connection.map(drop).map_err(|error| error.to_string())?)
     }
 
@@ -102,7 +104,9 @@ impl Source for RedisSource {
             return Err("the source has no stream to read; name at least one in `streams`".into());
         }
         // The reader's commands block, so it needs a connection of its own.
-        let connection = Shared::new(self.client.clone()).checked(self.allowed).await;
+        let connection = CurrentConnection::new(self.client.clone())
+            .checked(self.allowed)
+            .await;
         let connection = connection.map_err(|error| error.to_string())?;
         RedisReader::open(self.clone(), connection, keys, &start.checkpoint).await
     }

@@ -127,10 +127,10 @@ impl Config {
         }
         #[cfg(feature = "web")]
         if let Some(page) = &page {
-            page.refuse_shared_port(relay.listen.port(), "/health and /metrics")?;
+            page.refuse_same_port(relay.listen.port(), "/health and /metrics")?;
             #[cfg(feature = "http")]
             for address in sources.webhooks.addresses() {
-                page.refuse_shared_port(Some(address.port()), "a webhook source")?;
+                page.refuse_same_port(Some(address.port()), "a webhook source")?;
             }
         }
         Ok(Self {

@@ -24,9 +24,9 @@ struct Check {
 }
 
 /// While this guard lives, the thread's comparisons share their results and one budget.
-pub(crate) struct SharedBudget(());
+pub(crate) struct CheckBudget(());
 
-impl SharedBudget {
+impl CheckBudget {
     pub(crate) fn begin() -> Self {
         CHECK.set(Some(Check {
             results: HashMap::new(),
@@ -36,7 +36,7 @@ impl SharedBudget {
     }
 }
 
-impl Drop for SharedBudget {
+impl Drop for CheckBudget {
     fn drop(&mut self) {
         CHECK.set(None);
     }

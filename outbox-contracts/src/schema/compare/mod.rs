@@ -30,7 +30,7 @@ use std::{
 
 use serde_json::Value;
 
-pub(crate) use self::budget::SharedBudget;
+pub(crate) use self::budget::CheckBudget;
 use self::{
     automaton::Automaton,
     branch::{Branch, Identity},

@@ -40,8 +40,8 @@ impl Admission {
         let mut pools = POOLS.lock();
         pools.retain(|_, admission| admission.strong_count() > 0);
         let address = std::ptr::from_ref(pool.options()).addr();
-        let shared = pools.entry(address).or_default();
-        shared.upgrade().unwrap_or_else(|| {
+        let of_pool = pools.entry(address).or_default();
+        of_pool.upgrade().unwrap_or_else(|| {
             let size = pool.options().get_max_connections() as usize;
             // SQLite has one writer. Further requests would only occupy connections, until their busy timeout.
             let limit = if DB::NAME == "SQLite" {
@@ -53,7 +53,7 @@ impl Admission {
                 connections: Semaphore::new(limit),
                 keys: Mutex::default(),
             });
-            *shared = Arc::downgrade(&admission);
+            *of_pool = Arc::downgrade(&admission);
             admission
         })
     }

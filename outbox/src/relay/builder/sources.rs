@@ -6,7 +6,7 @@ use crate::{
     Error, Outbox,
     expiry::Expires,
     handler::AnyState,
-    relay::{RelayBuilder, status::sources::Shared},
+    relay::{RelayBuilder, status::sources::LiveStatus},
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
     row::lane::Order,
     source::{
@@ -31,7 +31,7 @@ pub(in crate::relay) struct Plan {
     pub(in crate::relay) name: &'static str,
     pub(in crate::relay) source: Arc<AnySource>,
     pub(in crate::relay) converter: Converter,
-    pub(in crate::relay) status: Shared,
+    pub(in crate::relay) status: LiveStatus,
 }
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
@@ -188,7 +188,7 @@ impl Plan {
         options.check()?;
         Ok(Self {
             name: kept(&options.name),
-            status: Shared::new(&options.name),
+            status: LiveStatus::new(&options.name),
             converter: Converter {
                 options,
                 topics: BTreeMap::new(),

@@ -15,7 +15,7 @@ use super::{
     scheduler::{memory::Budget, slots::Slots},
     setup::Setup,
     state::{
-        admission::Admission, context::RunContext, peers::Peers, permits::SharedPermits, wake::Wake,
+        admission::Admission, context::RunContext, peers::Peers, permits::RelayPermits, wake::Wake,
     },
     status::counts::Counters,
 };
@@ -37,7 +37,7 @@ pub(super) struct Run {
 pub(super) struct Common {
     pub(super) slots: Arc<Slots>,
     pub(super) budget: Arc<Budget>,
-    pub(super) permits: Arc<SharedPermits>,
+    pub(super) permits: Arc<RelayPermits>,
     pub(super) counters: Arc<Counters>,
     pub(super) stop: CancellationToken,
 }
@@ -48,7 +48,7 @@ impl Common {
         Self {
             slots: Arc::new(Slots::new(config.concurrency, setup.handlers())),
             budget: Budget::new(config.prefetch_bytes),
-            permits: Arc::new(SharedPermits::new(config.lease)),
+            permits: Arc::new(RelayPermits::new(config.lease)),
             counters,
             stop,
         }

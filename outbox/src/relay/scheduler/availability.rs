@@ -89,7 +89,7 @@ struct Wait {
     /// The wait applies to all relays, so an operator can end it early.
     is_for_all: bool,
     /// Since when the wait is known to be stored in the table. From then on, the table decides when it ends.
-    shared_at: Option<Instant>,
+    stored_at: Option<Instant>,
 }
 
 impl Wait {
@@ -98,7 +98,7 @@ impl Wait {
             began,
             length,
             is_for_all: false,
-            shared_at: None,
+            stored_at: None,
         }
     }
 
@@ -343,7 +343,7 @@ impl Availability {
             began,
             length: left,
             is_for_all: true,
-            shared_at: None,
+            stored_at: None,
         });
         self.is_unavailable.store(true, Ordering::Relaxed);
     }
@@ -358,7 +358,7 @@ impl Availability {
     /// Records that the wait has been stored in the table for the other relays.
     pub(crate) fn reported(&self) {
         if let Some(wait) = &mut self.state.lock().wait {
-            wait.shared_at = Some(Instant::now());
+            wait.stored_at = Some(Instant::now());
         }
     }
 
@@ -378,17 +378,17 @@ impl Availability {
                     began: now,
                     length: left,
                     is_for_all: true,
-                    shared_at: None,
+                    stored_at: None,
                 });
                 wait.is_for_all = true;
-                wait.shared_at.get_or_insert(now);
+                wait.stored_at.get_or_insert(now);
                 outage.wait = Some(wait);
                 self.is_unavailable.store(true, Ordering::Relaxed);
             }
-            (None, Some(wait)) if wait.shared_at.is_some_and(|at| asked_at > at) => {
+            (None, Some(wait)) if wait.stored_at.is_some_and(|at| asked_at > at) => {
                 outage.wait = Some(Wait {
                     length: Duration::ZERO,
-                    shared_at: None,
+                    stored_at: None,
                     ..wait
                 });
             }

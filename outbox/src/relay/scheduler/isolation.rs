@@ -73,7 +73,7 @@ struct Tasks {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    Shared,
+    Concurrent,
     ExclusiveClaim,
     IsolatedRun,
 }
@@ -89,7 +89,7 @@ impl Isolation {
         Self {
             now,
             is_safe_to_crash: true,
-            phase: Phase::Shared,
+            phase: Phase::Concurrent,
             claims: 0,
             runs: Slab::new(),
             pause_at: now,
@@ -127,7 +127,7 @@ impl Isolation {
         self.now = now;
         self.is_safe_to_crash = is_safe_to_crash;
         if self.is_running() && is_idle && self.claims == 0 {
-            self.phase = Phase::Shared;
+            self.phase = Phase::Concurrent;
             self.pause_at = now;
             self.period = self.lease;
             self.forget_at = now + self.lease;
@@ -172,7 +172,7 @@ impl Isolation {
     pub(crate) fn claim_ended(&mut self) {
         self.claims -= 1;
         if self.phase == Phase::ExclusiveClaim {
-            self.phase = Phase::Shared;
+            self.phase = Phase::Concurrent;
         }
     }
 
@@ -231,13 +231,16 @@ impl Isolation {
 
     fn may_share(&self, task: Task) -> bool {
         let goes_first = self.now < self.others_first_until && self.waits(task).was_refused;
-        self.phase == Phase::Shared && (goes_first || !self.is_paused())
+        self.phase == Phase::Concurrent && (goes_first || !self.is_paused())
     }
 
     fn may_isolate(&self, (run, _): Task) -> bool {
         let others_go_first = self.now < self.first_run_at(run)
             || (self.now < self.others_first_until && self.any(|waits| waits.was_refused));
-        self.phase == Phase::Shared && self.is_safe_to_crash && self.claims == 0 && !others_go_first
+        self.phase == Phase::Concurrent
+            && self.is_safe_to_crash
+            && self.claims == 0
+            && !others_go_first
     }
 
     fn is_paused(&self) -> bool {

@@ -51,7 +51,7 @@ impl Shifts {
     }
 
     /// Whether the relay leaves any notifications to others.
-    pub(crate) fn are_shared(&self) -> bool {
+    pub(crate) fn leaves_any(&self) -> bool {
         self.places.iter().any(|place| place.others > 0)
     }
 

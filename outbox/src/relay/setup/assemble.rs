@@ -9,7 +9,7 @@ use super::{
     Setup,
     environment::Environment,
     order_check,
-    served::{Ordered, Served, SharedLimits},
+    served::{Ordered, RouterLimits, Served},
     services::Start,
     subscribed::Subscribed,
 };
@@ -49,7 +49,7 @@ pub(in crate::relay) fn setup_of(
     let is_free = |entry: &&AnyEntry| entry.info.order == Order::None;
     let (free, in_order): (Vec<_>, Vec<_>) = builder.entries.iter().partition(is_free);
     let mut served = Vec::new();
-    let mut limits = SharedLimits::default();
+    let mut limits = RouterLimits::default();
     for entry in free {
         for version in Served::versions(entry, &builder.config, &state, &mut limits) {
             let version = version?;

@@ -143,7 +143,7 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
 
 /// What the entries of a router share.
 #[derive(Default)]
-pub(in crate::relay) struct SharedLimits {
+pub(in crate::relay) struct RouterLimits {
     /// The `concurrency` and `rate` of the variants of an enum.
     of_enums: HashMap<Consumer, Arc<Limiter>>,
     numbers: HashMap<Consumer, usize>,
@@ -202,7 +202,7 @@ impl Served {
         entry: &AnyEntry,
         config: &Config,
         state: &AnyState,
-        shared: &mut SharedLimits,
+        limits: &mut RouterLimits,
     ) -> impl Iterator<Item = Result<Self, Error>> + use<> {
         let policy = entry.policy;
         let work = entry.work;
@@ -258,11 +258,11 @@ impl Served {
             Work::Many(Callee::Sink(_)) => Consumer::Sink(sink_of(module, handler)),
             _ => of_enum,
         };
-        let next = shared.numbers.len();
-        limiter.number = *shared.numbers.entry(consumer).or_insert(next);
+        let next = limits.numbers.len();
+        limiter.number = *limits.numbers.entry(consumer).or_insert(next);
         let mut limiter = Arc::new(limiter);
         if policy.concurrency.is_some() || policy.rate.is_some() {
-            let of_enum = shared.of_enums.entry(of_enum).or_insert(limiter);
+            let of_enum = limits.of_enums.entry(of_enum).or_insert(limiter);
             limiter = if retry.is_ordered {
                 // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
                 Arc::new(of_enum.sibling())

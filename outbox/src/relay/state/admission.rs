@@ -8,7 +8,7 @@ use super::{
     context::RunContext,
     in_flight::InFlight,
     peers::Peers,
-    permits::{ClaimPermits, SharedPermits},
+    permits::{ClaimPermits, RelayPermits},
 };
 use crate::relay::{
     scheduler::{
@@ -36,7 +36,7 @@ impl Admission {
         peers: &Arc<Peers>,
         slots: Arc<Slots>,
         budget: &Arc<Budget>,
-        permits: Arc<SharedPermits>,
+        permits: Arc<RelayPermits>,
     ) -> Self {
         let setup = &run.setup;
         let in_flight = Arc::new(InFlight::new(setup.config.prefetch(), setup.ordered.len()));

@@ -18,7 +18,7 @@ use crate::relay::{
 };
 
 /// What the runs of all outboxes of a relay share.
-pub(crate) struct SharedPermits {
+pub(crate) struct RelayPermits {
     isolation: Mutex<Isolation>,
     /// By the number of the run.
     in_flight: Mutex<BTreeMap<usize, Arc<InFlight>>>,
@@ -27,19 +27,19 @@ pub(crate) struct SharedPermits {
 
 /// The permits of one run.
 pub(crate) struct ClaimPermits {
-    shared: Arc<SharedPermits>,
+    of_relay: Arc<RelayPermits>,
     run: usize,
     in_flight: Arc<InFlight>,
 }
 
 /// Permission for one claim. Keep it until the claimed rows are in flight.
 pub(crate) struct Permit<'r> {
-    shared: &'r SharedPermits,
+    of_relay: &'r RelayPermits,
     /// No row is in flight, and no other claim can begin, so this one may take a row for an isolated run.
     pub(crate) is_exclusive: bool,
 }
 
-impl SharedPermits {
+impl RelayPermits {
     pub(crate) fn new(lease: Duration) -> Self {
         Self {
             isolation: Mutex::new(Isolation::new(lease, Instant::now())),
@@ -63,16 +63,16 @@ impl ClaimPermits {
     pub(crate) fn new(
         run: &RunContext,
         in_flight: &Arc<InFlight>,
-        shared: Arc<SharedPermits>,
+        of_relay: Arc<RelayPermits>,
     ) -> Self {
         let tasks = [!run.setup.routes.is_empty(), !run.setup.ordered.is_empty()];
-        let run = shared
+        let run = of_relay
             .isolation
             .lock()
             .add_run(tasks, run.mode == Mode::Serve, Instant::now());
-        shared.in_flight.lock().insert(run, Arc::clone(in_flight));
+        of_relay.in_flight.lock().insert(run, Arc::clone(in_flight));
         Self {
-            shared,
+            of_relay,
             run,
             in_flight: Arc::clone(in_flight),
         }
@@ -90,13 +90,13 @@ impl ClaimPermits {
 
     /// Whether the claims of all outboxes are paused for a suspect of this one.
     pub(crate) fn pauses_others(&self) -> bool {
-        self.shared.updated().pauses_for(self.run)
+        self.of_relay.updated().pauses_for(self.run)
     }
 
     /// Records that the task has dealt with each of its routes or topics.
     pub(crate) fn round_ended(&self, task: Claimant) {
         self.isolation().round_ended((self.run, task));
-        self.shared.changed.notify_waiters();
+        self.of_relay.changed.notify_waiters();
     }
 
     /// Whether suspects still wait for the first messages of a new relay.
@@ -111,16 +111,16 @@ impl ClaimPermits {
 
     /// Asks for permission to claim. After a refusal, wait for [`available`](Self::available).
     pub(crate) fn ask(&self, task: Claimant, request: Request) -> Option<Permit<'_>> {
-        let is_exclusive = self.shared.updated().admit((self.run, task), request)?;
+        let is_exclusive = self.of_relay.updated().admit((self.run, task), request)?;
         Some(Permit {
-            shared: &self.shared,
+            of_relay: &self.of_relay,
             is_exclusive,
         })
     }
 
     /// Asks for permission to claim due rows beside the task's own claims. It waits only for an exclusive claim that is under way.
     pub(crate) async fn after_exclusive_claim(&self, task: Claimant) -> Option<Permit<'_>> {
-        while let changed = self.shared.changed.notified()
+        while let changed = self.of_relay.changed.notified()
             && self.isolation().is_claiming_exclusively()
         {
             changed.await;
@@ -137,9 +137,9 @@ impl ClaimPermits {
     /// Completes when a permit that the task is waiting for would be granted.
     pub(crate) async fn available(&self, task: Claimant) {
         while self.is_waiting(task) {
-            let changed = self.shared.changed.notified();
+            let changed = self.of_relay.changed.notified();
             let removed = self.in_flight.next_removal();
-            let Some(at) = self.shared.updated().waits_until((self.run, task)) else {
+            let Some(at) = self.of_relay.updated().waits_until((self.run, task)) else {
                 return;
             };
             tokio::select! {
@@ -153,22 +153,22 @@ impl ClaimPermits {
     }
 
     fn isolation(&self) -> MutexGuard<'_, Isolation> {
-        self.shared.isolation.lock()
+        self.of_relay.isolation.lock()
     }
 }
 
 impl Drop for ClaimPermits {
     fn drop(&mut self) {
         // In this order, because the next run gets the same number.
-        self.shared.in_flight.lock().remove(&self.run);
+        self.of_relay.in_flight.lock().remove(&self.run);
         self.isolation().remove_run(self.run);
-        self.shared.changed.notify_waiters();
+        self.of_relay.changed.notify_waiters();
     }
 }
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        self.shared.isolation.lock().claim_ended();
-        self.shared.changed.notify_waiters();
+        self.of_relay.isolation.lock().claim_ended();
+        self.of_relay.changed.notify_waiters();
     }
 }

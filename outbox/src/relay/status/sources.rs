@@ -69,9 +69,9 @@ impl fmt::Display for SourceState {
 }
 
 /// The status that a source's task shares with the application.
-pub(in crate::relay) struct Shared(Mutex<SourceStatus>);
+pub(in crate::relay) struct LiveStatus(Mutex<SourceStatus>);
 
-impl Shared {
+impl LiveStatus {
     pub(in crate::relay) fn new(name: &str) -> Self {
         Self(Mutex::new(SourceStatus {
             name: name.to_owned(),

@@ -19,7 +19,7 @@ use crate::{
         task::periodic::{Periodic, repeat},
     },
     row::{fnv::hash_64, route::Queue},
-    store::{INBOX, SharedTable, Store, Uses},
+    store::{INBOX, QueuelessTable, Store, Uses},
 };
 
 /// The longest time between two purges.
@@ -40,9 +40,9 @@ pub(crate) async fn run(run: &RunContext, done: &CancellationToken) {
         .collect();
     queues.sort();
     queues.dedup();
-    let shared = [
-        (SharedTable::Inbox, ages.inbox),
-        (SharedTable::Journal, ages.journal),
+    let queueless = [
+        (QueuelessTable::Inbox, ages.inbox),
+        (QueuelessTable::Journal, ages.journal),
     ];
     let purger = Purger {
         run,
@@ -51,7 +51,7 @@ pub(crate) async fn run(run: &RunContext, done: &CancellationToken) {
         lock: lock_name(ages, &queues),
         queues,
         may_hold_lock: false,
-        unrecorded: shared
+        unrecorded: queueless
             .into_iter()
             .filter_map(|(table, age)| Some((table, age?)))
             .collect(),
@@ -85,7 +85,7 @@ struct Purger<'r> {
     lock: String,
     may_hold_lock: bool,
     /// The retentions of the shared tables, until they are stored for the other relays.
-    unrecorded: Vec<(SharedTable, Duration)>,
+    unrecorded: Vec<(QueuelessTable, Duration)>,
     has_logged_longer: bool,
 }
 
@@ -140,7 +140,12 @@ impl Periodic for Purger<'_> {
 
 impl Purger<'_> {
     /// Stores a retention for the other relays. Returns false if that should be tried again.
-    async fn record(&self, connection: &mut Connection, table: SharedTable, age: Duration) -> bool {
+    async fn record(
+        &self,
+        connection: &mut Connection,
+        table: QueuelessTable,
+        age: Duration,
+    ) -> bool {
         let service = &self.run.setup.service.name;
         let recorded = with_session!(connection, "recording a retention", |session| {
             session.state_retention(table, age, service, self.run.id)
@@ -163,9 +168,13 @@ impl Purger<'_> {
         let mut ages = self.run.setup.config.retention;
         let service = &self.run.setup.service.name;
         let is_short = |age: Duration| age < INBOX;
-        if ages.inbox.is_none() && stated.of(SharedTable::Inbox, service).is_some_and(is_short) {
+        if ages.inbox.is_none()
+            && stated
+                .of(QueuelessTable::Inbox, service)
+                .is_some_and(is_short)
+        {
             // An earlier build has set a retention, on which other services would keep relying.
-            self.record(connection, SharedTable::Inbox, INBOX).await;
+            self.record(connection, QueuelessTable::Inbox, INBOX).await;
         }
         if ages.inbox.is_some_and(is_short) {
             let topics = with_session!(connection, "reading the services", |session| session
@@ -175,7 +184,7 @@ impl Purger<'_> {
             others.remove(service);
             if let Some(other) = others
                 .into_iter()
-                .find(|other| stated.of(SharedTable::Inbox, other).is_none())
+                .find(|other| stated.of(QueuelessTable::Inbox, other).is_none())
             {
                 ages.inbox = Some(INBOX);
                 if self.may_log_longer() {
@@ -201,8 +210,10 @@ impl Purger<'_> {
             }
             _ => own,
         };
-        ages.inbox = Some(longest(SharedTable::Inbox, ages.inbox.unwrap_or(INBOX)));
-        ages.journal = ages.journal.map(|own| longest(SharedTable::Journal, own));
+        ages.inbox = Some(longest(QueuelessTable::Inbox, ages.inbox.unwrap_or(INBOX)));
+        ages.journal = ages
+            .journal
+            .map(|own| longest(QueuelessTable::Journal, own));
         Ok(ages)
     }
 

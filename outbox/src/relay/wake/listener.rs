@@ -252,7 +252,7 @@ impl ListenerTask<'_> {
                 Notification::Lost => return Err(Ended::Lost(None)),
             }
             // The relay on shift may be dead or busy. With a short interval, the next poll covers that.
-            if run.setup.config.poll_interval > SECOND_LOOK && self.peers.shifts().are_shared() {
+            if run.setup.config.poll_interval > SECOND_LOOK && self.peers.shifts().leaves_any() {
                 look_at.get_or_insert(Instant::now() + SECOND_LOOK);
             }
         }

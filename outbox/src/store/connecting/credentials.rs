@@ -83,9 +83,9 @@ const REUSED_FOR: Duration = Duration::from_secs(15);
 
 /// The application's function.
 #[derive(Clone)]
-pub(crate) struct Provider(Arc<Shared>);
+pub(crate) struct Provider(Arc<ProviderState>);
 
-struct Shared {
+struct ProviderState {
     function: Box<Function>,
     answers: Mutex<Answers>,
 }
@@ -148,7 +148,7 @@ impl Answers {
 
 impl Provider {
     pub(in crate::store) fn new(function: Box<Function>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ProviderState {
             function,
             answers: Mutex::default(),
         }))

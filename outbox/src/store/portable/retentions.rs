@@ -19,12 +19,12 @@ const FIFTY_YEARS: u64 = 50 * 365 * 86_400;
 
 /// A table whose rows belong to no queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SharedTable {
+pub(crate) enum QueuelessTable {
     Inbox,
     Journal,
 }
 
-impl SharedTable {
+impl QueuelessTable {
     /// The beginning of the names of its settings. For the inbox, it is also the whole name of a row without a service, which
     /// earlier versions have written.
     pub(crate) fn setting(self) -> &'static str {
@@ -62,7 +62,7 @@ pub(crate) struct Retentions(Vec<(String, String)>);
 
 impl Retentions {
     /// The longest retention of the table, with the name of its setting.
-    pub(crate) fn longest(&self, table: SharedTable) -> Option<(Duration, &str)> {
+    pub(crate) fn longest(&self, table: QueuelessTable) -> Option<(Duration, &str)> {
         let all = self
             .of_services(table)
             .map(|(name, stated)| (seconds(stated.as_ref()), name));
@@ -76,7 +76,7 @@ impl Retentions {
         Some((Duration::from_secs(seconds.min(FIFTY_YEARS)), name))
     }
 
-    fn of_services(&self, table: SharedTable) -> impl Iterator<Item = (&str, Option<Stated>)> {
+    fn of_services(&self, table: QueuelessTable) -> impl Iterator<Item = (&str, Option<Stated>)> {
         let is_of_table =
             move |name: &str| name.starts_with(table.setting()) && name != table.setting();
         let rows = self.0.iter().filter(move |(name, _)| is_of_table(name));
@@ -84,13 +84,13 @@ impl Retentions {
     }
 
     /// The seconds in the row without a service, which counts only above the default.
-    fn without_service(&self, table: SharedTable) -> Option<u64> {
+    fn without_service(&self, table: QueuelessTable) -> Option<u64> {
         let (_, value) = self.0.iter().find(|(name, _)| name == table.setting())?;
         Some(value.parse().unwrap_or(FIFTY_YEARS)).filter(|seconds| *seconds > INBOX.as_secs())
     }
 
     /// The retention that a service has set for the table.
-    pub(crate) fn of(&self, table: SharedTable, service: &str) -> Option<Duration> {
+    pub(crate) fn of(&self, table: QueuelessTable, service: &str) -> Option<Duration> {
         let stated = self.of_services(table).filter_map(|(_, stated)| stated);
         let own = stated.filter(|stated| stated.is_of(service));
         own.map(|stated| Duration::from_secs(stated.seconds)).max()
@@ -99,7 +99,7 @@ impl Retentions {
     /// The names of the settings to write, so that the service has this retention.
     fn outdated(
         &self,
-        table: SharedTable,
+        table: QueuelessTable,
         service: &str,
         seconds: u64,
         relay: Uuid,
@@ -131,7 +131,7 @@ impl dyn Session + '_ {
     /// Stores a service's retention, unless it is stored already. A new row is named after `relay`.
     pub(crate) async fn state_retention(
         &mut self,
-        table: SharedTable,
+        table: QueuelessTable,
         age: Duration,
         service: &str,
         relay: Uuid,

@@ -84,7 +84,7 @@ pub struct Event {
     pub(super) id: Option<String>,
     pub(super) is_id_signed: bool,
     /// The id that the deliveries of one event to several subscriptions share.
-    pub(super) shared_id: Option<String>,
+    pub(super) common_id: Option<String>,
     pub(super) topic: Option<String>,
     pub(super) body: Option<Vec<u8>>,
     pub(super) handshake: Option<String>,
@@ -109,7 +109,7 @@ impl Event {
         Self {
             id: Some(id.into()),
             is_id_signed: true,
-            shared_id: None,
+            common_id: None,
             ..self
         }
     }
@@ -119,7 +119,7 @@ impl Event {
         Self {
             id: Some(id.into()),
             is_id_signed: false,
-            shared_id: None,
+            common_id: None,
             ..self
         }
     }

@@ -54,7 +54,7 @@ impl Scheme for GitHub {
                 let own_id = header(headers, "x-github-hook-id")
                     .map_or_else(|| id.to_owned(), |hook| format!("{hook} {id}"));
                 Event {
-                    shared_id: Some(id.to_owned()),
+                    common_id: Some(id.to_owned()),
                     ..Event::new().topic(topic).unsigned_id(own_id)
                 }
             }
@@ -104,7 +104,7 @@ impl Scheme for Shopify {
         match (Self::header(headers, "x-shopify-topic"), id) {
             // One event can cause webhooks of several topics.
             (Some(topic), Some(id)) => Ok(Event {
-                shared_id: event_id.map(|id| format!("{topic} {id}")),
+                common_id: event_id.map(|id| format!("{topic} {id}")),
                 ..Event::new()
                     .topic(topic)
                     .unsigned_id(format!("{topic} {id}"))
