@@ -21,12 +21,12 @@ use crate::{
 /// Each transaction writes an order, and a task with its number.
 #[derive(Debug)]
 pub struct Orders {
-    shared: Arc<Shared>,
+    progress: Arc<Progress>,
     publishers: JoinSet<()>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct Progress {
     next: AtomicI64,
     committed: Mutex<BTreeSet<i64>>,
     stop: AtomicBool,
@@ -51,17 +51,20 @@ impl Orders {
         ways[0]
             .execute("CREATE TABLE orders (number BIGINT PRIMARY KEY)")
             .await;
-        let shared = Arc::<Shared>::default();
+        let progress = Arc::<Progress>::default();
         let publishers = ways
             .iter()
-            .map(|db| publish(db.clone(), Arc::clone(&shared)));
+            .map(|db| publish(db.clone(), Arc::clone(&progress)));
         let publishers = publishers.collect();
-        Self { shared, publishers }
+        Self {
+            progress,
+            publishers,
+        }
     }
 
     /// Waits until `orders` more orders are committed.
     pub async fn more(&self, orders: usize) {
-        let committed = async || self.shared.committed.lock().expect("not poisoned").len();
+        let committed = async || self.progress.committed.lock().expect("not poisoned").len();
         let wanted = committed().await + orders;
         eventually(secs(120), committed, |committed| *committed >= wanted).await;
     }
@@ -72,7 +75,7 @@ impl Orders {
     ///
     /// If a stored order's message was not handled.
     pub async fn account(self, db: &Db, recorder: &Recorder) -> Account {
-        self.shared.stop.store(true, Relaxed);
+        self.progress.stop.store(true, Relaxed);
         self.publishers.join_all().await;
         // Another node of a cluster may have committed more. A write waits until this node has caught up.
         db.execute("INSERT INTO orders VALUES (-1); DELETE FROM orders WHERE number = -1")
@@ -89,7 +92,7 @@ impl Orders {
             None,
             "an order without its message"
         );
-        let committed = self.shared.committed.lock().expect("not poisoned");
+        let committed = self.progress.committed.lock().expect("not poisoned");
         Account {
             there: there.len(),
             lost_together: committed.iter().filter(is_unhandled).count(),
@@ -102,11 +105,11 @@ impl Orders {
     }
 }
 
-async fn publish(db: Db, shared: Arc<Shared>) {
-    while !shared.stop.load(Relaxed) {
-        let number = shared.next.fetch_add(1, Relaxed);
+async fn publish(db: Db, progress: Arc<Progress>) {
+    while !progress.stop.load(Relaxed) {
+        let number = progress.next.fetch_add(1, Relaxed);
         if order(&db, number).await.is_ok() {
-            shared
+            progress
                 .committed
                 .lock()
                 .expect("not poisoned")

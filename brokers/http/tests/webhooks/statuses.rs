@@ -135,7 +135,7 @@ async fn busy_at_first(status: StatusCode, retry_after: &str) -> (HttpBuilder, R
 }
 
 /// Returns the remaining time of the wait that all relays share.
-async fn shared_wait(db: &Db) -> Option<Duration> {
+async fn stored_wait(db: &Db) -> Option<Duration> {
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
     let until = stats
         .routes
@@ -163,7 +163,7 @@ async fn retry_after_stops_all_relays_until_the_topic_is_resumed() {
         let http = builder.build().expect("a sink");
         let first = relay!(db, ROUTER, http).spawn();
         publish(&db, 1).await;
-        let left = eventually(LONG, || shared_wait(&db), Option::is_some).await;
+        let left = eventually(LONG, || stored_wait(&db), Option::is_some).await;
         assert!(
             left <= Some(expected) && left > Some(expected - LONG * 2),
             "{retry_after}: {left:?}"
@@ -188,7 +188,7 @@ async fn resume_ends_the_retry_after_of_an_ordered_topic() {
     let (builder, requests) = busy_at_first(StatusCode::SERVICE_UNAVAILABLE, "600").await;
     change(&db, &["a"], 1..=3).await;
     let relay = relay!(db, ORDERED, builder.build().expect("a sink")).spawn();
-    eventually(LONG, || shared_wait(&db), Option::is_some).await;
+    eventually(LONG, || stored_wait(&db), Option::is_some).await;
     assert_eq!(requests.lock().expect("not poisoned").len(), 1);
     assert!(resume(&db, "lab.account").await);
     ends(&db, relay, 3, 0).await;
@@ -213,7 +213,7 @@ async fn retry_after_delays_one_message_only_if_a_throttling_status_means_retry(
             delayed,
             "{status}, {retry_after}"
         );
-        assert_eq!(shared_wait(&db).await, None);
+        assert_eq!(stored_wait(&db).await, None);
         db.execute("DELETE FROM outbox").await;
     }
     db.remove().await;

@@ -39,9 +39,9 @@ const REFUSED: [(usize, &str, bool); 3] = [
 impl Played {
     pub(crate) async fn start() -> Self {
         let behaviour = Arc::new(Mutex::new(Behaviour::default()));
-        let shared = Arc::clone(&behaviour);
+        let for_server = Arc::clone(&behaviour);
         let router = Router::new().fallback(move |request: String| {
-            let behaviour = *shared.lock().expect("not poisoned");
+            let behaviour = *for_server.lock().expect("not poisoned");
             async move {
                 if request.contains("Action=") {
                     sns(&request, behaviour)

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     RANDOM, below, first_seed, millis, one_in, pick,
-    service::{Ordered, Plain, Shared, SharedInOrder},
+    service::{Ordered, Plain, Subscribed, SubscribedInOrder},
 };
 use crate::{
     Outbox,
@@ -456,11 +456,11 @@ macro_rules! real_answers {
             let mut tx = pool.begin().await.expect("begins");
             let published = match topic {
                 "plain" => outbox.publish(&Plain { key, number }, &mut tx).await,
-                "shared" => outbox.publish(&Shared { key, number }, &mut tx).await,
+                "shared" => outbox.publish(&Subscribed { key, number }, &mut tx).await,
                 "ordered" => outbox.publish(&Ordered { key, number }, &mut tx).await,
                 _ => {
                     outbox
-                        .publish(&SharedInOrder { key, number }, &mut tx)
+                        .publish(&SubscribedInOrder { key, number }, &mut tx)
                         .await
                 }
             };

@@ -96,8 +96,8 @@ messages! {
     ForwardedInOrder(topic = "forwarded-in-order", ordered);
     Opened(topic = "opened", ordered(group = "group"));
     Closed(topic = "closed", ordered(group = "group"));
-    Shared(topic = "shared");
-    SharedInOrder(topic = "shared-in-order", ordered);
+    Subscribed(topic = "shared");
+    SubscribedInOrder(topic = "shared-in-order", ordered);
     First(topic = "versioned", ordered);
     Second(topic = "versioned", ordered, version = 2, from = First);
 }
@@ -146,10 +146,10 @@ handlers! {
     door(Door);
     opened(Opened);
     closed(Closed);
-    shared_a(Shared, subscriber = "a");
-    shared_b(Shared, subscriber = "b");
-    shared_in_order_a(SharedInOrder, subscriber = "a");
-    shared_in_order_b(SharedInOrder, subscriber = "b");
+    subscribed_a(Subscribed, subscriber = "a");
+    subscribed_b(Subscribed, subscriber = "b");
+    subscribed_in_order_a(SubscribedInOrder, subscriber = "a");
+    subscribed_in_order_b(SubscribedInOrder, subscriber = "b");
 }
 
 macro_rules! batch_handlers {
@@ -171,8 +171,8 @@ pub(super) static OLDER_BUILD: Router<Service> = outbox::router![..COMMON, first
 pub(super) static NEWER_BUILD: Router<Service> = outbox::router![..COMMON, second];
 
 static COMMON: Router<Service> = outbox::router![
-    door, plain, ordered, limited, batched, opened, closed, shared_a, shared_b, shared_in_order_a, shared_in_order_b,
-    narrow, bulk, Forwarded => Service, ForwardedInOrder => Service
+    door, plain, ordered, limited, batched, opened, closed, subscribed_a, subscribed_b, subscribed_in_order_a,
+    subscribed_in_order_b, narrow, bulk, Forwarded => Service, ForwardedInOrder => Service
 ];
 
 /// The state of one process.

@@ -70,7 +70,7 @@ macro_rules! topics {
 
 topics! {
     Plain(topic = "plain") plain();
-    Shared(topic = "shared") shared_a(subscriber = "a") shared_b(subscriber = "b");
+    Subscribed(topic = "shared") subscribed_a(subscriber = "a") subscribed_b(subscriber = "b");
     Ordered(topic = "ordered", ordered) ordered();
     Both(topic = "both", ordered) ordered_a(subscriber = "a") ordered_b(subscriber = "b");
 }

@@ -34,29 +34,29 @@ enum Statistics {
 }
 
 #[outbox::message(topic = "lab.shared", subscribers)]
-struct Shared {}
+struct Subscribed {}
 
 #[outbox::message(topic = "lab.shared-account", subscribers, ordered)]
-struct SharedAccount {
+struct SubscribedAccount {
     #[outbox(key)]
     account: String,
 }
 
 #[outbox::handler(subscriber = "one")]
-async fn one(_: Shared) {}
+async fn one(_: Subscribed) {}
 
 #[outbox::handler(subscriber = "other")]
-async fn other(_: Shared) {}
+async fn other(_: Subscribed) {}
 
 #[outbox::handler(subscriber = "one")]
-async fn one_in_order(change: SharedAccount) {
+async fn one_in_order(change: SubscribedAccount) {
     assert!(change.account.starts_with('a'));
 }
 
 #[outbox::handler(subscriber = "other")]
-async fn other_in_order(_: SharedAccount) {}
+async fn other_in_order(_: SubscribedAccount) {}
 
-static SHARED: outbox::Router = outbox::router![one, other, one_in_order, other_in_order];
+static WITH_SUBSCRIBERS: outbox::Router = outbox::router![one, other, one_in_order, other_in_order];
 
 /// How many rows there are of each kind.
 const ROWS: usize = 1_000;
@@ -214,7 +214,7 @@ async fn workload(server: &Server, statistics: Statistics) -> (Statistics, Db, i
         relay!(db, OTHER_TASKS, recorder(); keep_delivered(true), concurrency(10), prefetch(10))
             .spawn(),
         relay!(db, ACCOUNTS, judge(); lease(secs(2)), concurrency(10), prefetch(10)).spawn(),
-        relay!(db, SHARED, (); concurrency(10), prefetch(10)).spawn(),
+        relay!(db, WITH_SUBSCRIBERS, (); concurrency(10), prefetch(10)).spawn(),
     ];
     for round in 0..WARM_ROUNDS {
         fill(&db, &format!("warm-{round}"), WARM_ROWS, "").await;

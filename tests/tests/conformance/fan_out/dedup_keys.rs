@@ -182,9 +182,9 @@ async fn a_publish_within_the_period_is_a_duplicate(db: Db) {
 }
 
 async fn the_unnamed_handler_sees_the_published_id(db: Db) {
-    let shared = db.clone();
+    let for_handler = db.clone();
     let plain = Recorder::new(move |call| {
-        let db = shared.clone();
+        let db = for_handler.clone();
         async move {
             let mut tx = db.begin().await;
             call.delivery.settle_in(&mut tx).await?;

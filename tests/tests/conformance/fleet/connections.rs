@@ -12,7 +12,7 @@ use outbox_tests::{
     wait::{HARDLY_EVER, LONG, secs},
 };
 
-use super::service::{ROUTER, shared_0};
+use super::service::{ROUTER, subscribed_0};
 use crate::{
     relay::{scheduling::gated, trickles::calls, wakes::armed},
     support::{all_delivered, delivered, row},
@@ -130,7 +130,7 @@ async fn quiet_routes_share_a_claim_unless_one_is_paused(db: Db) {
         relay!(db, ROUTER, Recorder::succeeding(); poll_interval(HARDLY_EVER), listener(db.url()))
             .spawn();
     armed(&db).await;
-    let message = shared_0::Message {
+    let message = subscribed_0::Message {
         key: "key".to_owned(),
     };
     for _ in 0..3 {

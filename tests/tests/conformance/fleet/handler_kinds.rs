@@ -82,11 +82,11 @@ impl Sink for Replica {
 static ROUTER: Router<Replica> = outbox::router![in_batches, postpone_once, Forwarded => Replica];
 
 async fn broken_replicas_step_back_from_batches_sinks_and_postponing_handlers(db: Db) {
-    let (shared, mut relays) = (Replica::default(), Vec::new());
+    let (template, mut relays) = (Replica::default(), Vec::new());
     for is_broken in [false, true, true] {
         let replica = Replica {
             is_broken,
-            ..shared.clone()
+            ..template.clone()
         };
         let builder = each!(db, pool => Relay::builder("lab", pool, &ROUTER));
         let relay = builder.state(replica).listener(db.url()).build().await;

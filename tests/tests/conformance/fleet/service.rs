@@ -29,19 +29,19 @@ macro_rules! topic {
 }
 
 macro_rules! service {
-    ([$($plain:ident $p:tt,)+] [$($ordered:ident $o:tt,)+] [$($shared:ident $s:tt,)+]) => {
+    ([$($plain:ident $p:tt,)+] [$($ordered:ident $o:tt,)+] [$($subscribed:ident $s:tt,)+]) => {
         $(topic!($plain(topic = $p) handle());)+
         $(topic!($ordered(topic = $o, ordered) handle());)+
-        $(topic!($shared(topic = $s) mail(subscriber = "mail") audit(subscriber = "audit"));)+
+        $(topic!($subscribed(topic = $s) mail(subscriber = "mail") audit(subscriber = "audit"));)+
 
         pub(super) static ROUTER: outbox::Router<Recorder> =
-            outbox::router![$($plain::handle,)+ $($ordered::handle,)+ $($shared::mail, $shared::audit,)+];
+            outbox::router![$($plain::handle,)+ $($ordered::handle,)+ $($subscribed::mail, $subscribed::audit,)+];
 
         /// Publishes one message to each topic, and calls `then` with the number of its deliveries.
         pub(super) async fn publish_to_each(db: &Db, key: &str, mut then: impl AsyncFnMut(usize)) {
             $(db.publish(&$plain::Message { key: key.to_owned() }).await; then(1).await;)+
             $(db.publish(&$ordered::Message { key: key.to_owned() }).await; then(1).await;)+
-            $(db.publish(&$shared::Message { key: key.to_owned() }).await; then(2).await;)+
+            $(db.publish(&$subscribed::Message { key: key.to_owned() }).await; then(2).await;)+
         }
     };
 }
@@ -57,7 +57,7 @@ service! {
         ordered_5 "ordered.5", ordered_6 "ordered.6", ordered_7 "ordered.7",
     ]
     [
-        shared_0 "shared.0", shared_1 "shared.1", shared_2 "shared.2", shared_3 "shared.3", shared_4 "shared.4",
-        shared_5 "shared.5", shared_6 "shared.6", shared_7 "shared.7",
+        subscribed_0 "shared.0", subscribed_1 "shared.1", subscribed_2 "shared.2", subscribed_3 "shared.3", subscribed_4 "shared.4",
+        subscribed_5 "shared.5", subscribed_6 "shared.6", subscribed_7 "shared.7",
     ]
 }

@@ -122,7 +122,7 @@ async fn every_service_purges_with_its_own_retention(db: Db) {
 }
 
 /// Creates the inbox. Gives it and the journal one row of each age in days.
-async fn shared_rows(db: &Db, ages: &[u64]) {
+async fn inbox_and_journal_rows(db: &Db, ages: &[u64]) {
     each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("migrates");
     for age in ages {
         let (name, mut tx) = (age.to_string(), db.begin().await);
@@ -160,7 +160,7 @@ async fn run_service(db: &Db, serves_errands: bool, age: u64) -> [i64; 2] {
 }
 
 async fn the_longest_retention_applies_to_the_inbox_and_the_journal(db: Db) {
-    shared_rows(&db, &[3, 10, 25, 60, 100]).await;
+    inbox_and_journal_rows(&db, &[3, 10, 25, 60, 100]).await;
     assert_eq!(run_service(&db, true, 90).await, [4, 4]);
     assert_eq!(
         run_service(&db, false, 7).await,
@@ -177,7 +177,7 @@ async fn the_longest_retention_applies_to_the_inbox_and_the_journal(db: Db) {
 }
 
 async fn the_inbox_retentions_of_earlier_versions_still_count(db: Db) {
-    shared_rows(&db, &[45, 60, 100]).await;
+    inbox_and_journal_rows(&db, &[45, 60, 100]).await;
     let of_0_2 = format!(
         r#"{{"seconds":{},"service":{{"name":null,"serves":["lab.task"]}}}}"#,
         50 * DAY
@@ -194,7 +194,7 @@ async fn the_inbox_retentions_of_earlier_versions_still_count(db: Db) {
 }
 
 async fn a_service_without_an_inbox_retention_counts_with_the_default(db: Db) {
-    shared_rows(&db, &[2, 60]).await;
+    inbox_and_journal_rows(&db, &[2, 60]).await;
     drop(relay!(db, OTHER_TASKS, Recorder::succeeding(), "errands"));
     assert_eq!(run_service(&db, false, 1).await[0], 1);
     each!(db, pool => db.outbox().forget_service(pool, "errands", "*").await).expect("forgets");

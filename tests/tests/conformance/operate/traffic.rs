@@ -29,7 +29,7 @@ on_every_database! {
 }
 
 #[outbox::message(topic = "lab.shared")]
-struct Shared {}
+struct Plain {}
 
 /// The same message in another service.
 #[outbox::message(topic = "lab.shared", subscribers)]
@@ -39,7 +39,7 @@ struct Subscribed {}
 async fn mail(_: Subscribed) {}
 
 #[outbox::handler]
-async fn unnamed(_: Shared) -> Result<(), HandlerError> {
+async fn unnamed(_: Plain) -> Result<(), HandlerError> {
     Err(HandlerError::unavailable("wrong password"))
 }
 
@@ -142,7 +142,7 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
         |count| *count == 2,
     )
     .await;
-    db.publish_all(&[Shared {}, Shared {}, Shared {}]).await;
+    db.publish_all(&[Plain {}, Plain {}, Plain {}]).await;
 
     // The first heartbeat may cover too little work to show a bottleneck.
     let stats = eventually(

@@ -97,9 +97,9 @@ impl Chain {
     /// Runs the chain in an empty outbox, and returns the numbers of the reminders that were handled.
     async fn run(self, db: &Db, router: Router<Recorder>, keeps: bool) -> Vec<i64> {
         db.execute("DELETE FROM outbox").await;
-        let shared = db.clone();
+        let for_handler = db.clone();
         let recorder = Recorder::new(move |call| {
-            let db = shared.clone();
+            let db = for_handler.clone();
             async move { self.publish(&db, Some((call.number, &call.delivery))).await }
         });
         // After a run with an unnamed handler, a run with a subscriber leaves copies for that handler.
@@ -174,9 +174,9 @@ async fn a_publish_that_duplicates_a_message_of_the_handled_batch_fails(db: Db) 
 
 async fn blocking_code_is_part_of_its_handler(db: Db) {
     assert!(is_new(&db, DAY).await);
-    let shared = db.clone();
+    let for_handler = db.clone();
     let recorder = Recorder::new(move |call| {
-        let (db, runtime) = (shared.clone(), tokio::runtime::Handle::current());
+        let (db, runtime) = (for_handler.clone(), tokio::runtime::Handle::current());
         let chain = Chain {
             period: Some(DAY),
             settles: true,
@@ -195,9 +195,9 @@ async fn a_handler_may_duplicate_other_messages_and_its_own_id(db: Db) {
     db.publish(&task.publication().dedup_key("key", DAY).delay(DAY))
         .await;
     db.publish(&task).await;
-    let shared = db.clone();
+    let for_handler = db.clone();
     let recorder = Recorder::new(move |call| {
-        let (db, task) = (shared.clone(), task.clone());
+        let (db, task) = (for_handler.clone(), task.clone());
         async move {
             assert!(!is_new(&db, DAY).await);
             let passed_on = task.publication().id(call.delivery.message_id());

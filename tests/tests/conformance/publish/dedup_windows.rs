@@ -123,11 +123,11 @@ async fn audit(
     recorder.run(task.name, task.number, delivery).await
 }
 
-static SHARED: Router<Recorder> = outbox::router![..TASKS, audit];
+static WITH_SUBSCRIBERS: Router<Recorder> = outbox::router![..TASKS, audit];
 
 async fn subscribers_get_a_message_once_and_a_replay_skips_it(db: Db) {
     let recorder = Recorder::succeeding();
-    let relay = relay!(db, SHARED, recorder);
+    let relay = relay!(db, WITH_SUBSCRIBERS, recorder);
     for _ in 0..2 {
         publish(&db, "a").await;
         drained(&relay).await;

@@ -56,9 +56,9 @@ async fn revise(db: &Db, name: &str) {
 /// A handler that is slow for the revision `1`, and the revisions in the order in which it has written them.
 fn slow_for_the_first() -> (Gate, Recorder, Arc<Mutex<Vec<String>>>) {
     let (gate, written) = (Gate::closed(), Arc::new(Mutex::new(Vec::new())));
-    let shared = (gate.clone(), Arc::clone(&written));
+    let for_handler = (gate.clone(), Arc::clone(&written));
     let recorder = Recorder::new(move |call| {
-        let (gate, written) = shared.clone();
+        let (gate, written) = for_handler.clone();
         async move {
             if call.name == "1" {
                 gate.pass().await;
@@ -183,9 +183,9 @@ async fn a_moved_reminder_is_cancelled_at_any_isolation_level(db: Db) {
 }
 
 async fn a_chain_that_sets_times_cancels_no_reminder_of_another_subscriber(db: Db) {
-    let shared = db.clone();
+    let for_handler = db.clone();
     let mailer = Mailer(Recorder::new(move |_| {
-        let db = shared.clone();
+        let db = for_handler.clone();
         async move {
             let next = Task::named("next");
             replace(&db, next.publication().at(SystemTime::now() + WEEK)).await;

@@ -53,7 +53,7 @@ async fn audit_task(
 }
 
 static ORDERED: Router<Recorder> = outbox::router![follow];
-static SHARED: Router<Recorder> = outbox::router![..TASKS, audit_task, follow, audit];
+static WITH_SUBSCRIBERS: Router<Recorder> = outbox::router![..TASKS, audit_task, follow, audit];
 
 fn change(number: u32) -> AccountChanged {
     let account = "ann".to_owned();
@@ -78,7 +78,7 @@ async fn an_ordered_message_is_repeated_in_order(db: Db) {
 
 async fn every_subscriber_gets_the_message_twice(db: Db) {
     let recorder = Recorder::succeeding();
-    let kit = Kit::new(relay!(db, SHARED, recorder));
+    let kit = Kit::new(relay!(db, WITH_SUBSCRIBERS, recorder));
     for message in [Task::named("task").publication(), change(1).publication()] {
         let id = db.publish(&message).await.id;
         assert_eq!(
