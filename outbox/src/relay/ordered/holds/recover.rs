@@ -66,7 +66,7 @@ impl Holds<'_> {
             .collect();
         let mut together = Vec::new();
         if due.len() > 1 {
-            match with_session!(connection, "restoring lanes", |session| session
+            match with_session!(connection, "recovering lanes", |session| session
                 .recover_lanes(&ids, &by))
             {
                 // A locked row must delay only its own lane.
@@ -83,7 +83,7 @@ impl Holds<'_> {
                     if !self.topics[topic].lanes[lane].is_ours() {
                         continue;
                     }
-                    with_session!(connection, "restoring a lane", |session| session
+                    with_session!(connection, "recovering a lane", |session| session
                         .recover_lane(ids[n].0, lane, by[n]))?
                 }
             };
