@@ -6,6 +6,7 @@
 
 use std::{
     collections::VecDeque,
+    mem::DropGuard,
     pin::pin,
     sync::{Arc, Weak},
     time::Duration,
@@ -111,7 +112,12 @@ impl<J: Job> Workers<J> {
     }
 
     async fn work(self: Arc<Self>) {
-        let replacement = OnPanic(|| self.spawn(1));
+        // A job that panics must not stop the others.
+        let replacement = DropGuard::new((), |()| {
+            if std::thread::panicking() {
+                self.spawn(1);
+            }
+        });
         let mut slice_start = Instant::now();
         let mut done = 0;
         while let Some(next) = self.next() {
@@ -188,17 +194,6 @@ async fn watch<J: Job>(jobs: Weak<Workers<J>>) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !jobs.upgrade().is_some_and(|jobs| jobs.check_progress()) {
             return;
-        }
-    }
-}
-
-/// Runs its closure during a panic, so that a job that panics does not stop the others.
-struct OnPanic<F: Fn()>(F);
-
-impl<F: Fn()> Drop for OnPanic<F> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            (self.0)();
         }
     }
 }
