@@ -33,21 +33,21 @@ pub(crate) async fn unless_stopped_early<T>(
 }
 
 fn signalled() -> Result<impl Future<Output = ()>, Failure> {
-    #[cfg(unix)]
-    let (mut interrupted, mut terminated) = {
-        use tokio::signal::unix::{SignalKind, signal};
-        (
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        )
-    };
-    Ok(async move {
-        #[cfg(unix)]
-        tokio::select! {
-            _ = interrupted.recv() => {}
-            _ = terminated.recv() => {}
+    cfg_select! {
+        unix => {
+            use tokio::signal::unix::{SignalKind, signal};
+
+            let mut interrupted = signal(SignalKind::interrupt())?;
+            let mut terminated = signal(SignalKind::terminate())?;
+            Ok(async move {
+                tokio::select! {
+                    _ = interrupted.recv() => {}
+                    _ = terminated.recv() => {}
+                }
+            })
         }
-        #[cfg(not(unix))]
-        let _ = tokio::signal::ctrl_c().await;
-    })
+        _ => Ok(async {
+            let _ = tokio::signal::ctrl_c().await;
+        }),
+    }
 }

@@ -95,14 +95,11 @@ impl Schema {
 }
 
 /// Whether the types of the crate that is being compiled have schemas.
-#[cfg(feature = "contracts")]
 pub(super) fn is_enabled() -> bool {
-    manifest::settings().schema == Some(true)
-}
-
-#[cfg(not(feature = "contracts"))]
-pub(super) fn is_enabled() -> bool {
-    false
+    cfg_select! {
+        feature = "contracts" => manifest::settings().schema == Some(true),
+        _ => false,
+    }
 }
 
 #[cfg(not(feature = "contracts"))]

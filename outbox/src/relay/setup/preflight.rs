@@ -139,10 +139,10 @@ impl Setup {
     }
 
     pub(in crate::relay) fn has_schedule(&self) -> bool {
-        #[cfg(feature = "schedule")]
-        return !self.schedules.is_empty();
-        #[cfg(not(feature = "schedule"))]
-        false
+        cfg_select! {
+            feature = "schedule" => !self.schedules.is_empty(),
+            _ => false,
+        }
     }
 
     /// Checks the table format and the privileges, if that was not possible when the relay was built, and then the tables' environment.
