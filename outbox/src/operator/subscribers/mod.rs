@@ -69,7 +69,7 @@ impl Outbox {
     /// many messages were deleted. `orders.*@mailer` stands for that subscriber on all topics that match the pattern.
     ///
     /// The subscriber's dead letters and in-flight messages are kept. A service that still has the handler subscribes again when
-    /// it starts.
+    /// it starts, with each `drain`, and when a relay of many outboxes next works in this one.
     ///
     /// If only the unnamed handler remains, the topic goes back to having no subscribers, as after
     /// [`unsubscribe_all`](Self::unsubscribe_all). On an ordered topic, the unnamed handler remains a subscriber.
