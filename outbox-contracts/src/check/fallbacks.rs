@@ -2,7 +2,7 @@
 
 use super::{Finding, Kind, Verdict, edits::encodes, pair::Pair, topic::Runtime};
 use crate::schema::{
-    Mismatch, Schema,
+    Mismatch, Schema, lists_to_sets,
     serde_model::{Exchange, Harm, Misreading},
 };
 
@@ -31,7 +31,8 @@ impl Pair<'_, '_> {
         let before = readers
             .iter()
             .flat_map(|reader| writers.iter().map(|writer| Exchange { reader, writer }));
-        let mut found = read.misreadings(self.written, &Vec::from_iter(before));
+        let before = Vec::from_iter(before);
+        let mut found = read.misreadings(self.written, &before);
         // A forward sends the stored payload, whatever its type has made of it.
         let uses_values = !self.reader.handlers.is_empty() || encodes(self.reader);
         found.retain(|one| {
@@ -42,10 +43,43 @@ impl Pair<'_, '_> {
             };
             is_relevant && rejected.iter().all(|problem| problem.path != one.path)
         });
-        found
-            .into_iter()
-            .map(|one| self.misreading(read, one))
-            .collect()
+        let mut findings = Vec::from_iter(found.into_iter().map(|one| self.misreading(read, one)));
+        if uses_values {
+            findings.extend(self.new_sets(read, &before));
+        }
+        findings
+    }
+
+    /// A reader may choose to read a list as a set. That is reported only if this build turns the reader's list into a set, or the
+    /// writer's set into a list.
+    fn new_sets(&self, read: &Schema, before: &[Exchange<'_>]) -> Vec<Finding> {
+        let Self { from, to, .. } = self;
+        let now = Exchange {
+            reader: read,
+            writer: self.written,
+        };
+        if before.is_empty() || before.contains(&now) {
+            return Vec::new();
+        }
+        let mut paths = lists_to_sets(&self.written.writes, &read.reads);
+        for old in before {
+            if paths.is_empty() {
+                break;
+            }
+            let mut edited = lists_to_sets(&old.reader.reads, &read.reads);
+            edited.extend(lists_to_sets(&self.written.writes, &old.writer.writes));
+            paths.retain(|path| edited.contains(path));
+        }
+        paths.retain(|path| !self.is_opaque(read, path));
+        let findings = paths.iter().map(|path| {
+            let what = format!(
+                "{from} publishes a list, which {to} reads as a set, without its duplicates and its order"
+            );
+            self.finding(Verdict::Breaks, Kind::LostField, what)
+                .at(path)
+                .advise("Undo the change, or put it into a new version of the message.")
+        });
+        findings.collect()
     }
 
     fn misreading(&self, read: &Schema, found: Misreading) -> Finding {

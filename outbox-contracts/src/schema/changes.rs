@@ -128,15 +128,7 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             .collect();
         let old = &*canonical(old);
         let new = &*canonical(new);
-        let mut diff = Diff {
-            old,
-            new,
-            open: Vec::new(),
-            steps: 0,
-            found: Vec::new(),
-            sets: Vec::new(),
-        };
-        diff.schema(old, new, "");
+        let diff = Diff::of(old, new);
         sets.extend(diff.sets);
         for (path, what, edit) in diff.found {
             if !told.contains(&path) {
@@ -185,6 +177,15 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
     changes
 }
 
+/// Returns the paths at which the first JSON Schema has a list, and the second a set.
+pub(crate) fn lists_to_sets(from: &Value, to: &Value) -> Vec<String> {
+    let from = &*canonical(from);
+    let to = &*canonical(to);
+    let mut sets = Diff::of(from, to).sets;
+    sets.retain(|(_, is_new)| *is_new);
+    sets.into_iter().map(|(path, _)| path).collect()
+}
+
 /// Attaches an incompatibility to the change that causes it: the change of the same field, or else of the nearest enclosing
 /// field.
 pub(super) fn put(
@@ -227,7 +228,20 @@ struct Diff<'s> {
     sets: Vec<(String, bool)>,
 }
 
-impl Diff<'_> {
+impl<'s> Diff<'s> {
+    fn of(old: &'s Value, new: &'s Value) -> Self {
+        let mut diff = Self {
+            old,
+            new,
+            open: Vec::new(),
+            steps: 0,
+            found: Vec::new(),
+            sets: Vec::new(),
+        };
+        diff.schema(old, new, "");
+        diff
+    }
+
     fn note(&mut self, path: &str, what: impl Into<String>) {
         self.edit(path, what, Edit::Other);
     }

@@ -60,6 +60,7 @@ pub use self::{
     types::Declaration,
 };
 pub(crate) use self::{
+    changes::lists_to_sets,
     compare::CheckBudget,
     fields::Fields,
     rules::has_rules,

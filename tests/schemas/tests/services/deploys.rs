@@ -1,5 +1,7 @@
 //! Verdicts that depend on versions, terms, custom code, missing files and stored messages.
 
+use std::collections::BTreeSet;
+
 use outbox::{Router, schema::Service};
 use outbox_contracts::check::{
     Live, Options, Relay, Route, Stored,
@@ -30,6 +32,46 @@ macro_rules! billing {
         static ROUTER: Router<Broker> = outbox::router![bill $(; receives $message from $source)?];
         file(&Service::new("billing").router(&ROUTER))
     }};
+}
+
+#[test]
+fn an_edit_that_lets_a_set_read_a_list_breaks() {
+    #[outbox::message(topic = "t")]
+    struct Neither {
+        id: u32,
+    }
+    #[outbox::message(topic = "t")]
+    struct List {
+        id: u32,
+        items: Vec<u32>,
+    }
+    #[outbox::message(topic = "t")]
+    struct Set {
+        id: u32,
+        items: BTreeSet<u32>,
+    }
+    const LOSS: &str = "reads as a set";
+    let (writes_list, writes_set) = (orders!(List => Broker), orders!(Set => Broker));
+    let (reads_neither, reads_list, reads_set) = (
+        billing!(Neither from Broker),
+        billing!(List from Broker),
+        billing!(Set from Broker),
+    );
+    for (new, deployed) in [
+        (&reads_set, [&writes_list, &reads_list]),
+        (&writes_list, [&writes_set, &reads_set]),
+    ] {
+        assert_says(&check(new, &deployed), Breaks, &[LOSS]);
+    }
+    for (case, new, deployed) in [
+        ("unchanged", &reads_set, [&writes_list, &reads_set]),
+        ("new field", &reads_set, [&writes_list, &reads_neither]),
+        ("both sets", &reads_set, [&writes_set, &reads_list]),
+        ("list from set", &writes_set, [&writes_list, &reads_list]),
+    ] {
+        let shown = check(new, &deployed).lines().join("\n");
+        assert!(!shown.contains(LOSS), "{case}: {shown}");
+    }
 }
 
 #[test]
