@@ -75,13 +75,13 @@ pub(crate) fn carried<T>(message: Uuid, function: impl FnOnce() -> T) -> impl Fn
     }
 }
 
-/// Whether the running handler was called with the message that has this published id.
-pub(crate) fn is_handled(message: Uuid) -> bool {
-    let is_handled = HANDLED.try_with(|handled| match handled {
-        Handled::One(id) => *id == message,
-        Handled::Batch(ids) => ids.contains(&message),
+/// The published ids of the messages with which the running handler was called.
+pub(crate) fn handled() -> Vec<Uuid> {
+    let handled = HANDLED.try_with(|handled| match handled {
+        Handled::One(id) => vec![*id],
+        Handled::Batch(ids) => ids.clone(),
     });
-    is_handled.unwrap_or(false)
+    handled.unwrap_or_default()
 }
 
 /// Makes this the cause of all messages that the running handler publishes from now on. Does nothing outside a [`scope`].

@@ -321,7 +321,7 @@ fn write<'t>(
 /// A duplicate id is no error: a handler may pass its message on to another database under the same id, and be retried.
 fn check_not_handled(envelope: &Envelope, published: &Published) -> Result<(), Error> {
     match published.fate {
-        Fate::Duplicate { id, .. } if id != envelope.id && cause::is_handled(id) => {
+        Fate::Duplicate { id, .. } if id != envelope.id && cause::handled().contains(&id) => {
             Err(Error::config(format!(
                 "the message of topic `{}` was not published, because its dedup key belongs to the message that this handler is \
                  handling; to publish a successor under the same key, call `.replace(key, tx)` instead",

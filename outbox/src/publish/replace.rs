@@ -128,7 +128,9 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
             }
             return Ok(written);
         };
-        let Some(earlier) = store::predecessor(outbox, &mut on, &new, found).await? else {
+        let handled = cause::handled();
+        let Some(earlier) = store::predecessor(outbox, &mut on, &new, found, &handled).await?
+        else {
             continue;
         };
         if earlier.is_sealed && !new.variant.sealed {
@@ -141,7 +143,7 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         let mut copied = earlier.copied;
         // In a chain of reminders, one subscriber's successor must not cancel the current reminder of the others.
         if let (Some(message), Due::At(_)) = (copied, new.due)
-            && !cause::is_handled(message)
+            && !handled.contains(&message)
             && !store::cancel_copies(outbox, &mut on, &earlier, message).await?
         {
             copied = None;

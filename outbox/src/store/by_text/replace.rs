@@ -46,15 +46,16 @@ pub(crate) enum Stage {
 }
 
 /// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends. `id` is the message that
-/// the INSERT has found.
+/// the INSERT has found, and `handled` are those of the handler that is calling.
 pub(crate) async fn predecessor(
     outbox: &Prepared,
     on: &mut On<'_>,
     envelope: &Envelope,
     id: Uuid,
+    handled: &[Uuid],
 ) -> Result<Option<Predecessor>, Error> {
     if on.dialect() == Dialect::Postgres && matches!(envelope.due, Due::At(_)) {
-        let asked = json!([null, envelope.topic, envelope.dedup_key]).to_string();
+        let asked = json!([null, envelope.topic, envelope.dedup_key, handled]).to_string();
         on.ask(REPLACING, &outbox.by_text().copies_first, &asked)
             .await?;
     }

@@ -10,9 +10,10 @@ use outbox_tests::{
     Db, Gate, Recorder, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    team::{ALL, Mailer, Team, once},
+    team::{ALL, Mailer, Search, Team, once},
     wait::{LONG, millis, secs},
 };
+use tokio::sync::Barrier;
 
 use crate::support::{drained, names, pause, resume};
 
@@ -24,7 +25,10 @@ on_every_database! {
         a_moved_reminder_is_not_sent_to_a_subscriber_that_waits_for_a_retry,
         a_chain_that_sets_times_cancels_no_reminder_of_another_subscriber,
     ],
-    servers: [a_key_that_is_replaced_without_a_break_is_delivered],
+    servers: [
+        a_key_that_is_replaced_without_a_break_is_delivered,
+        two_subscribers_that_chain_reminders_do_not_deadlock,
+    ],
     direct: [a_relay_queues_for_a_row_that_is_never_free],
     snapshots: [a_moved_reminder_is_cancelled_at_any_isolation_level],
 }
@@ -203,6 +207,34 @@ async fn a_chain_that_sets_times_cancels_no_reminder_of_another_subscriber(db: D
     resume(&db, "lab.task@search").await;
     drained(&relay).await;
     assert_eq!(team.starts(), [(); 3].map(|()| once(&["first"])));
+}
+
+async fn two_subscribers_that_chain_reminders_do_not_deadlock(db: Db) {
+    let (both_have_settled, chaining) = (Arc::new(Barrier::new(2)), db.clone());
+    let chain = Recorder::new(move |call| {
+        let (db, both_have_settled) = (chaining.clone(), Arc::clone(&both_have_settled));
+        async move {
+            let mut tx = db.begin().await;
+            call.delivery.settle_in(&mut tx).await?;
+            both_have_settled.wait().await;
+            let next = Task::named("next");
+            let next = next.publication().at(SystemTime::now() + WEEK);
+            next.to(&db.outbox()).replace("key", &mut tx).await?;
+            tx.commit().await;
+            Ok(())
+        }
+    });
+    let team = Team {
+        mailer: Mailer(chain.clone()),
+        search: Search(chain.clone()),
+        ..Team::succeeding()
+    };
+    let relay = relay!(db, ALL, team; max_attempts(1));
+    revise(&db, "first").await;
+    let counts = drained(&relay).await;
+    assert_eq!((counts.delivered, counts.dead), (3, 0));
+    assert_eq!(names(&chain), ["first", "first"]);
+    assert_eq!(db.count("state = 'pending'").await, 1);
 }
 
 async fn a_key_that_is_replaced_without_a_break_is_delivered(db: Db) {

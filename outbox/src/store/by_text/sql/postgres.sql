@@ -166,8 +166,9 @@ DELETE FROM "public"."outbox" AS o WHERE o.id = ($1::text::json->>0)::uuid AND o
 RETURNING o.id::text AS answer;
 
 -- name: copies_first
--- Binds `[id, topic, dedup_key]`. Locks the copies that the published row stands for or has replaced. A handler that chains reminders
--- locks its copy and then that row, so any other order could deadlock with it.
+-- Binds `[id, topic, dedup_key, [id, ...]]`. Locks the copies that the published row stands for or has replaced. A handler that chains
+-- reminders locks its copy and then that row, so any other order could deadlock with it. Such a handler lists the messages of its call,
+-- and locks none of their copies, because two subscribers would then wait for each other.
 SELECT id::text AS answer FROM "public"."outbox"
 WHERE message_id = (SELECT CASE WHEN copies IS NOT NULL THEN id ELSE follows END FROM (
         SELECT id, copies, follows FROM "public"."outbox" WHERE id = ($1::text::json->>0)::uuid
@@ -175,6 +176,7 @@ WHERE message_id = (SELECT CASE WHEN copies IS NOT NULL THEN id ELSE follows END
         SELECT id, copies, follows FROM "public"."outbox"
         WHERE topic = ($1::text::json->>1) COLLATE "C" AND dedup_key = ($1::text::json->>2) COLLATE "C" AND subscriber = ''
     ) AS published LIMIT 1)
+    AND (($1::text::jsonb->3) @> to_jsonb(message_id)) IS NOT TRUE
 ORDER BY subscriber
 FOR UPDATE;
 
