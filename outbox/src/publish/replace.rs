@@ -1,7 +1,10 @@
 //! Replacing: a message takes the place of the one with the same dedup key. It overwrites a message that was never attempted, and
 //! supersedes any other. The fan-out does the same for subscribers' copies.
 
-use std::slice;
+use std::{
+    slice,
+    time::{Duration, SystemTime},
+};
 
 use uuid::Uuid;
 
@@ -161,6 +164,8 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         }
         store::supersede(outbox, &mut on, &earlier).await?;
         follows = match earlier.stage {
+            // Every step of a chain would otherwise stay among the rows in flight, which must be few, until it is due.
+            Stage::Running if handled.contains(&earlier.id) && is_distant(new.due) => None,
             Stage::Running => Some((earlier.id, true)),
             _ => copied.map(|message| (message, false)),
         };
@@ -172,4 +177,13 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         }
     }
     Err(Error::new(Kind::Skipped))
+}
+
+/// Whether a handler that publishes a message with this due time will have ended long before.
+fn is_distant(due: Due) -> bool {
+    let wait = match due {
+        Due::In(delay) => delay,
+        Due::At(time) => time.duration_since(SystemTime::now()).unwrap_or_default(),
+    };
+    wait >= Duration::from_hours(1)
 }

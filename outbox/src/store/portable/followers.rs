@@ -1,8 +1,8 @@
 //! Followers: messages from `replace` that wait for the call of the message that they have superseded.
 //!
-//! A follower has that message's id in `follows`, and looks like a row whose lease has expired before its first attempt. So claims miss it
-//! without a further condition, and the reclaim finds it. While the earlier message is in flight, the reclaim puts the follower off. Its
-//! wait grows with its age up to a second, so a short call costs little time, and a long one few statements.
+//! A follower has that message's id in `follows`, and looks like a row that has had no attempt, and whose lease expires when it is due. So
+//! claims miss it without a further condition, and the reclaim finds it. While the earlier message is in flight, the reclaim puts the
+//! follower off. Its wait grows with its age up to a second, so a short call costs little time, and a long one few statements.
 
 use uuid::Uuid;
 
@@ -23,28 +23,23 @@ pub(in crate::store) struct Followers {
 }
 
 impl Executor<'_> {
-    /// Finds the followers among these locked rows, and puts off those that cannot start. If only its due time keeps a follower from
-    /// starting, it becomes an ordinary delayed row.
+    /// Finds the followers among these locked rows, and puts off those that cannot start.
     pub(in crate::store) async fn sort_followers(
         &mut self,
         ids: &[Uuid],
     ) -> Result<Followers, sqlx::Error> {
-        let [mut waiting, mut delayed, mut ready] = [const { Vec::new() }; 3];
+        let (mut ready, mut put_off) = (Vec::new(), Vec::new());
         for row in self.rows(SQL.statement("describe").bind(ids)).await? {
-            match (row.flag(1)?, row.flag(2)?) {
-                (true, _) => waiting.push(row.id(0)?),
-                (false, true) => delayed.push(row.id(0)?),
-                (false, false) => ready.push(row.id(0)?),
+            if row.flag(1)? {
+                put_off.push(row.id(0)?);
+            } else {
+                ready.push(row.id(0)?);
             }
         }
-        for (name, ids) in [("put_off", &waiting), ("release", &delayed)] {
-            if !ids.is_empty() {
-                self.change(SQL.statement(name).bind(&**ids)).await?;
-            }
+        if !put_off.is_empty() {
+            self.change(SQL.statement("put_off").bind(&*put_off))
+                .await?;
         }
-        Ok(Followers {
-            ready,
-            put_off: [waiting, delayed].concat(),
-        })
+        Ok(Followers { ready, put_off })
     }
 }

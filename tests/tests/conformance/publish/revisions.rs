@@ -15,13 +15,15 @@ use outbox_tests::{
 };
 use tokio::sync::Barrier;
 
-use crate::support::{drained, names, pause, resume};
+use crate::support::{all_delivered, drained, names, pause, resume};
 
 on_every_database! {
     all: [
         a_revision_starts_after_the_earlier_call_has_ended,
         a_revision_starts_after_the_earlier_call_has_lost_its_lease,
         a_delayed_revision_is_scheduled_once_the_earlier_call_has_ended,
+        a_delayed_revision_that_met_a_call_can_be_moved_forward,
+        a_distant_step_of_a_chain_is_an_ordinary_delayed_message,
         a_moved_reminder_is_not_sent_to_a_subscriber_that_waits_for_a_retry,
         a_chain_that_sets_times_cancels_no_reminder_of_another_subscriber,
     ],
@@ -144,6 +146,33 @@ async fn a_delayed_revision_is_scheduled_once_the_earlier_call_has_ended(db: Db)
     kit.advance(WEEK).await.expect("advances");
     kit.drain().await.expect("drains");
     assert_eq!(names(&recorder), ["1", "2"]);
+}
+
+async fn a_delayed_revision_that_met_a_call_can_be_moved_forward(db: Db) {
+    let (gate, recorder, written) = slow_for_the_first();
+    let relay = relay!(db, TASKS, recorder).spawn();
+    revise(&db, "1").await;
+    recorder.started(1).await;
+    replace(&db, Task::named("2").publication().delay(WEEK)).await;
+    replace(&db, Task::named("3").publication().at(SystemTime::now())).await;
+    gate.open();
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(*written.lock().expect("no panic"), ["1", "3"]);
+}
+
+async fn a_distant_step_of_a_chain_is_an_ordinary_delayed_message(db: Db) {
+    let chaining = db.clone();
+    let recorder = Recorder::new(move |_| {
+        let db = chaining.clone();
+        async move {
+            replace(&db, Task::named("next").publication().delay(WEEK)).await;
+            Ok(())
+        }
+    });
+    revise(&db, "first").await;
+    assert_eq!(drained(&relay!(db, TASKS, recorder)).await.delivered, 1);
+    assert_eq!(db.count("state = 'pending' AND unsettled = 0").await, 1);
 }
 
 async fn a_moved_reminder_is_not_sent_to_a_subscriber_that_waits_for_a_retry(db: Db) {

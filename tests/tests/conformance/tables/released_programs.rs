@@ -8,7 +8,7 @@ use outbox_tests::{
     each, eventually, on_every_database,
     recorder::Task,
     relay,
-    wait::{LONG, millis, within},
+    wait::{LONG, millis, secs, within},
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -22,6 +22,8 @@ on_every_database! {
     unpooled: [
         #[ignore = "needs the released programs; run scripts/test --full released"]
         the_latest_released_relay_continues_after_the_upgrade,
+        #[ignore = "needs the released programs; run scripts/test --full released"]
+        a_released_relay_keeps_the_delay_of_a_revision_that_met_a_call,
     ],
     servers: [
         the_latest_released_relay_shares_a_fleet_with_current_ones,
@@ -113,6 +115,29 @@ async fn the_latest_released_relay_continues_after_the_upgrade(db: Db) {
     all_delivered(&db).await;
     current.shutdown().await.expect("stops");
     assert_eq!(judge.done()["a"], [1]);
+    old.end(db).await;
+}
+
+async fn a_released_relay_keeps_the_delay_of_a_revision_that_met_a_call(db: Db) {
+    let (mut old, db) = Service::with_tables(&db).await;
+    upgrade(&db).await;
+    let replace = async |name, delay| {
+        let (task, mut tx) = (Task::named(name), db.begin().await);
+        let replaced = task.publication().delay(delay).replace("key", &mut tx);
+        replaced.await.expect("replaces");
+        tx.commit().await;
+    };
+    replace("running", secs(0)).await;
+    let claim = "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, leased_until";
+    db.execute(&format!("{claim} = {}", db.ahead(secs(3_600))))
+        .await;
+    replace("tomorrow", secs(86_400)).await;
+    old.expect("relay", "running").await;
+    for name in ["first", "second"] {
+        db.publish(&Task::named(name)).await;
+        eventually(LONG, || db.count("1 = 1"), |rows| *rows <= 2).await;
+    }
+    assert_eq!(old.started().await, ["first", "second"]);
     old.end(db).await;
 }
 

@@ -212,6 +212,8 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)
 SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payload, o.headers = asked.m_headers,
     o.sealed = asked.m_sealed, o.share = asked.m_share,
     o.available_at = IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at),
+    o.leased_until = IF(o.unsettled > 0,
+        IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.leased_until), NULL),
     o.expires_from = IF(asked.m_after IS NULL, NULL,
         IFNULL(GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.m_at MICROSECOND), o.available_at)),
     o.expires_after_ms = asked.m_after, o.on_expiry = asked.m_on_expiry, o.late_replacements = 1000
@@ -221,7 +223,8 @@ WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at
 -- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', earlier CHAR(32) PATH '$[1]', waits INT PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
-SET o.follows = UNHEX(asked.earlier), o.unsettled = asked.waits, o.leased_until = IF(asked.waits, UTC_TIMESTAMP(6), NULL)
+SET o.follows = UNHEX(asked.earlier), o.unsettled = asked.waits,
+    o.leased_until = IF(asked.waits, GREATEST(UTC_TIMESTAMP(6), o.available_at), NULL)
 WHERE o.state = 'pending' AND o.attempts = 0;
 
 -- name: drop_stub

@@ -144,6 +144,7 @@ FOR UPDATE;
 UPDATE "public"."outbox" AS o
 SET version = (row->>1)::int, key = row->>2, payload = (row->>3)::json, headers = (row->>4)::json, sealed = row->>5 = '1',
     share = (row->>6)::smallint, available_at = coalesce(due, o.available_at),
+    leased_until = CASE WHEN o.unsettled > 0 THEN coalesce(due, o.leased_until) END,
     expires_from = CASE WHEN row->>7 IS NOT NULL THEN coalesce(due, o.available_at) END,
     expires_after_ms = (row->>7)::bigint, on_expiry = row->>8, late_replacements = 1000
 FROM (SELECT row, CASE WHEN row->>9 IS NOT NULL
@@ -156,7 +157,7 @@ RETURNING o.id::text AS answer;
 -- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE "public"."outbox"
 SET follows = ($1::text::json->>1)::uuid, unsettled = ($1::text::json->>2)::int,
-    leased_until = CASE WHEN $1::text::json->>2 = '1' THEN clock_timestamp() END
+    leased_until = CASE WHEN $1::text::json->>2 = '1' THEN GREATEST(clock_timestamp(), available_at) END
 WHERE id = ($1::text::json->>0)::uuid AND state || '' = 'pending' AND attempts = 0
 RETURNING id::text AS answer;
 

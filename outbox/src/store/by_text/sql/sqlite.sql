@@ -93,6 +93,7 @@ FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND ded
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET version = ?1->>1, key = ?1->>2, payload = ?1->>3, headers = ?1->>4, sealed = ?1->>5, share = ?1->>6,
     available_at = ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at),
+    leased_until = iif(unsettled > 0, ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), leased_until), NULL),
     expires_from = iif(?1->>7 IS NULL, NULL,
         ifnull(max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>9), available_at)),
     expires_after_ms = ?1->>7, on_expiry = ?1->>8, late_replacements = 1000
@@ -102,7 +103,8 @@ RETURNING id AS answer;
 -- name: follow
 -- Binds `[id, id of the earlier message or null, 1 if that message is in flight]`. See `portable/followers.rs`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET follows = ?1->>1, unsettled = ?1->>2, leased_until = iif(?1->>2, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), NULL)
+SET follows = ?1->>1, unsettled = ?1->>2,
+    leased_until = iif(?1->>2, max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), available_at), NULL)
 WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0
 RETURNING id AS answer;
 

@@ -17,7 +17,7 @@ FROM (
     (SELECT 'scheduled', NULL FROM `outbox` AS o FORCE INDEX (route)
         WHERE {{in_bound_route}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) LIMIT ?8)
     UNION ALL
-    (SELECT 'released', o.available_at FROM `outbox` AS o FORCE INDEX (route)
+    (SELECT IF(o.available_at > UTC_TIMESTAMP(6), 'scheduled', 'released'), o.available_at FROM `outbox` AS o FORCE INDEX (route)
         WHERE {{in_bound_route}} AND o.phase = 'leased' AND o.state = 'pending' LIMIT ?8)
     UNION ALL
     (SELECT 'processing', o.phase_at FROM `outbox` AS o FORCE INDEX (route)
@@ -34,15 +34,18 @@ FROM (
 -- Like `stats`, for each route of a range, and without a limit. The inner query reads only the index, and does little for each entry.
 SELECT {{route_of(g)}},
     MAX(IF(g.phase = 'pending', g.due, 0)),
-    MAX(IF(g.phase = 'leased', (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'pending'), 0)),
-    MAX(IF(g.phase = 'pending', g.n - g.due, 0)),
+    MAX(IF(g.phase = 'leased',
+        (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'pending' AND o.available_at <= UTC_TIMESTAMP(6)), 0)),
+    MAX(IF(g.phase = 'pending', g.n - g.due, 0)) + MAX(IF(g.phase = 'leased',
+        (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'pending' AND o.available_at > UTC_TIMESTAMP(6)), 0)),
     MAX(IF(g.phase = 'leased', (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'processing'), 0)),
     MAX(IF(g.phase = 'leased',
         (SELECT COUNT(*) FROM {{leased_rows_of(g)}} AND o.state = 'processing' AND o.phase_at <= UTC_TIMESTAMP(6)), 0)),
     MAX(IF(g.phase = 'delivered', g.n, 0)), MAX(IF(g.phase = 'dead', g.n, 0)),
     MAX(IF(g.phase = 'pending' AND g.due > 0, TIMESTAMPDIFF(MICROSECOND, g.first_at, UTC_TIMESTAMP(6)), NULL)),
     MAX(IF(g.phase = 'leased',
-        (SELECT TIMESTAMPDIFF(MICROSECOND, MIN(o.available_at), UTC_TIMESTAMP(6)) FROM {{leased_rows_of(g)}} AND o.state = 'pending'), NULL)),
+        (SELECT TIMESTAMPDIFF(MICROSECOND, MIN(o.available_at), UTC_TIMESTAMP(6)) FROM {{leased_rows_of(g)}}
+            AND o.state = 'pending' AND o.available_at <= UTC_TIMESTAMP(6)), NULL)),
     MAX(IF(g.phase = 'pending', g.for_minute, 0)), MAX(IF(g.phase = 'pending', g.for_ten_minutes, 0)),
     MAX(IF(g.phase = 'pending', g.for_hour, 0))
 FROM (

@@ -6,9 +6,11 @@
 -- if its lane lists it. The subquery for that does not refer to the row or its lane, so that it runs once and is hashed.
 SELECT r.*, due.count,
     (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
-        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' LIMIT $2) AS few),
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at <= statement_timestamp() LIMIT $2) AS few),
     (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
-        WHERE {{in_listed_route}} AND {{is_waiting}} AND o.available_at > statement_timestamp() LIMIT $2) AS few),
+        WHERE {{in_listed_route}} AND {{is_waiting}} AND o.available_at > statement_timestamp()
+        UNION ALL SELECT FROM "public"."outbox" AS o
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at > statement_timestamp() LIMIT $2) AS few),
     (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
         WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'processing' LIMIT $2) AS few),
     (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
@@ -23,7 +25,7 @@ SELECT r.*, due.count,
     (extract(epoch FROM statement_timestamp() - due.since) * 1000000)::bigint,
     (extract(epoch FROM statement_timestamp() - (
         SELECT min(o.available_at) FROM "public"."outbox" AS o
-        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending'
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at <= statement_timestamp()
     )) * 1000000)::bigint,
     due.for_one, due.for_ten, due.for_hour
 FROM route AS r, LATERAL (

@@ -6,10 +6,12 @@ SELECT r.*,
         WHERE {{in_listed_route}} AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= {{now}}
         LIMIT ifnull(?2, -1))),
     (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
-        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending'
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at <= {{now}}
         LIMIT ifnull(?2, -1))),
     (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE {{in_listed_route}} AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at > {{now}}
+        UNION ALL SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at > {{now}}
         LIMIT ifnull(?2, -1))),
     (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
         WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'processing'
@@ -29,7 +31,7 @@ SELECT r.*,
         ORDER BY o.available_at LIMIT 1),
     {{now}} - (
         SELECT min(o.available_at) FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
-        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending'),
+        WHERE {{in_listed_route}} AND o.unsettled > 0 AND o.state = 'pending' AND o.available_at <= {{now}}),
     (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE {{in_listed_route}} AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= {{now}} - 60000
         LIMIT ifnull(?2, -1))),
