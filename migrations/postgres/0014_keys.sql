@@ -182,6 +182,22 @@ BEGIN
 END
 $$;
 
+-- The owner of the message table must be able to back up the sequence, and to run later migrations. `outbox_stamp` runs as that role.
+DO $$
+DECLARE
+    messages pg_class;
+BEGIN
+    SELECT * INTO messages FROM pg_class WHERE oid = '"public"."outbox"'::regclass;
+    IF has_schema_privilege(messages.relowner, messages.relnamespace, 'USAGE') THEN
+        EXECUTE format('ALTER SEQUENCE "public"."outbox_clock" OWNER TO %s', messages.relowner::regrole);
+        EXECUTE format('ALTER FUNCTION "public"."outbox_stamp"(integer) OWNER TO %s', messages.relowner::regrole);
+        EXECUTE format('ALTER FUNCTION "public"."outbox_free_key"(text, text) OWNER TO %s', messages.relowner::regrole);
+    END IF;
+EXCEPTION WHEN insufficient_privilege THEN
+    -- The owner may not create objects in this schema.
+END
+$$;
+
 ALTER TABLE "public"."outbox" ADD COLUMN "follows" uuid;
 
 DROP TRIGGER "outbox_inserted" ON "public"."outbox";

@@ -13,7 +13,7 @@ use super::{
     super::{
         Table,
         interface::migrate::{
-            DECODE, Migrated, Migrations, SWITCH, Version, decoded_too_early, is_applied, is_due,
+            Migrated, Migrations, SWITCH, Version, decoded_too_early, is_applied, is_due,
         },
         scripts::name_is_taken,
         sql::block,
@@ -120,10 +120,8 @@ async fn upgrade(
     tx: &mut PgConnection,
     known: &[Version],
 ) -> Result<(), sqlx::Error> {
-    if is_due(known, DECODE) {
-        tx.execute(AssertSqlSafe(render(table, STOP_AUTOVACUUM)))
-            .await?;
-    }
+    tx.execute(AssertSqlSafe(render(table, STOP_AUTOVACUUM)))
+        .await?;
     tx.execute(SHORT_WAITS).await?;
     let scripts = MIGRATIONS.rendered(table).into_iter();
     for script in scripts.filter(|script| is_due(known, script.version)) {

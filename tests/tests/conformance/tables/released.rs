@@ -27,7 +27,10 @@ on_every_database! {
         released_tables_open_whole_after_the_printed_scripts,
     ],
     // The pooler uses one role for all connections.
-    direct: [the_released_privileges_are_sufficient_after_the_upgrade]
+    direct: [
+        the_released_privileges_are_sufficient_after_the_upgrade,
+        an_administrators_upgrade_gives_new_objects_to_the_owner_of_the_table,
+    ]
 }
 
 #[outbox::message(topic = "orders.placed")]
@@ -230,6 +233,28 @@ async fn the_released_privileges_are_sufficient_after_the_upgrade(db: Db) {
     }
     db.execute(&format!(
         "DROP OWNED BY {app}, {relay}; DROP ROLE {app}, {relay}"
+    ))
+    .await;
+    db.remove().await;
+}
+
+async fn an_administrators_upgrade_gives_new_objects_to_the_owner_of_the_table(db: Db) {
+    let db = load(&db, "340e23e").await;
+    let owner = format!("owner_{}", uuid::Uuid::new_v4().simple());
+    db.execute(&format!(
+        "CREATE ROLE {owner}; ALTER TABLE outbox OWNER TO {owner}"
+    ))
+    .await;
+    each!(db, pool => outbox::migrate(pool).await).expect("migrates");
+    let owned = format!(
+        "SELECT count(*) FROM (SELECT relowner FROM pg_class WHERE relname = 'outbox_clock'
+            UNION ALL SELECT proowner FROM pg_proc WHERE proname IN ('outbox_stamp', 'outbox_free_key')) AS objects
+        WHERE relowner = '{owner}'::regrole"
+    );
+    assert_eq!(db.scalar(&owned).await, 3);
+    change(&db, &ACCOUNTS_10, 1..=1).await;
+    db.execute(&format!(
+        "REASSIGN OWNED BY {owner} TO CURRENT_USER; DROP ROLE {owner}"
     ))
     .await;
     db.remove().await;
