@@ -19,6 +19,7 @@ use crate::support::{all_delivered, drained, subscribers};
 on_every_database![
     a_reader_of_the_whole_enum_gets_a_new_variant_from_its_first_message,
     a_new_variant_reaches_no_reader_of_some_variants_or_of_another_enum,
+    the_upgrade_gives_no_reader_a_variant_that_it_has_left_out,
     a_subscriber_is_paused_and_resumed_on_all_variants,
     the_steps_of_the_manual_keep_every_message_and_its_order,
 ];
@@ -146,6 +147,18 @@ async fn a_new_variant_reaches_no_reader_of_some_variants_or_of_another_enum(db:
         1
     );
     assert_eq!(db.count("1 = 1").await, 0);
+}
+
+async fn the_upgrade_gives_no_reader_a_variant_that_it_has_left_out(db: Db) {
+    let recorder = Recorder::succeeding();
+    drop(relay!(db, new::SHIPS, recorder, "shop"));
+    drop(relay!(db, old::MAILS, recorder, "mail"));
+    db.execute("UPDATE outbox_topics SET services = NULL").await;
+    drop(relay!(db, old::MAILS, recorder, "mail"));
+    drop(relay!(db, new::SHIPS, recorder, "shop"));
+    let mut mailed = subscribers(&db).await;
+    mailed.retain(|queue| queue.ends_with("@mailer"));
+    assert_eq!(mailed, ["orders.paid@mailer", "orders.placed@mailer"]);
 }
 
 async fn a_subscriber_is_paused_and_resumed_on_all_variants(db: Db) {

@@ -29,9 +29,14 @@ impl Start {
             .filter(|(name, _)| !has_readers(recorded, name))
         {
             let row = &rows[name];
+            // A variant that a relay has served before the services were recorded is not new, so a reader that lacks it does so on purpose.
+            let was_served = recorded
+                .get(name)
+                .is_some_and(|row| row.is_ordered || row.has_unnamed_handler);
             let of_enums = topic
                 .enums
                 .iter()
+                .filter(|_| !was_served)
                 .flat_map(|enum_of| readers_of_enum(*enum_of, recorded));
             let of_patterns = patterns
                 .iter()
