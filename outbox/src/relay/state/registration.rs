@@ -28,6 +28,7 @@ use crate::{
         Mode,
         connection::{Connection, with_session},
         setup::{served::Part, services::Rules},
+        status::health::Operation,
     },
     store::{ALIVE, DbTime, OwnSubscribers},
 };
@@ -81,6 +82,11 @@ impl RegistrationState {
         *self.since.lock() = time.minus(CLOCK_TOLERANCE);
     }
 
+    /// Whether the relay claims nothing, because it waits for the other services after a restore.
+    pub(crate) fn is_held(&self) -> bool {
+        Some(Instant::now()) < *self.held_until.lock()
+    }
+
     pub(crate) fn is_rejoining(&self) -> bool {
         self.is_rejoining.load(SeqCst)
     }
@@ -132,18 +138,17 @@ impl RunContext {
         connection: &mut Connection,
     ) -> Result<(), Error> {
         self.join_if_restored(connection).await?;
-        if self
-            .registration
-            .held_until
-            .lock()
-            .is_some_and(|until| Instant::now() < until)
-        {
-            return Err(Error::config(format!(
+        let result = if self.registration.is_held() {
+            Err(Error::config(format!(
                 "the tables were probably restored, so this relay waits {} s for the other services to register their subscribers again",
                 TIME_FOR_OTHERS.as_secs()
-            )));
-        }
-        Ok(())
+            )))
+        } else {
+            Ok(())
+        };
+        let health = &self.setup.health_state;
+        health.note(Operation::WaitingForServices, result.as_ref().copied());
+        result
     }
 
     fn has_had_subscribers(&self) -> bool {

@@ -82,6 +82,8 @@ pub(in crate::relay) enum Operation {
     StartingFanOut(&'static str),
     Surveying(Option<&'static str>),
     SurveyingOutbox(&'static str),
+    /// Fails while the relay claims nothing after a restore.
+    WaitingForServices,
 }
 
 impl Operation {
@@ -99,6 +101,7 @@ impl Operation {
             Self::DeliveringAllVersions(_)
             | Self::FinishingCalls(_)
             | Self::SharingWork(..)
+            | Self::WaitingForServices
             | Self::DeliveringInOrder(_)
             | Self::ReceivingAll(_) => return,
             Self::FanningOut | Self::FanningOutTopic(_) | Self::StartingFanOut(_) => "hand out",
@@ -163,6 +166,7 @@ impl fmt::Display for Operation {
                 return write!(f, "looking for work in database `{name}`");
             }
             Self::SurveyingOutbox(name) => return write!(f, "looking for work in outbox `{name}`"),
+            Self::WaitingForServices => "resuming after a restore",
         })
     }
 }

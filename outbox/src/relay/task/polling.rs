@@ -107,7 +107,9 @@ pub(crate) async fn poll<P: Poller>(
             }
             Err(error) if run.mode == Mode::Drain => return Err(error),
             Err(error) => {
-                health.note(P::OPERATION, Err(&error));
+                // The wait after a restore has its own report. As a failed claim, it would make all replicas unready at once.
+                let is_held = run.registration.is_held();
+                health.note(P::OPERATION, if is_held { Ok(()) } else { Err(&error) });
                 run.activity.busy(P::TASK);
                 task.recover(&error);
                 run.registration.request_check();
