@@ -35,8 +35,9 @@ pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The range of the period over which put-offs are spread. Within it, the period grows until they are `PUT_OFF_INTERVAL` apart.
+/// The longest is that of the default backoff, so a large backlog of hanging retries costs about as many claims as one that fails quickly.
 const SHORTEST_SPREAD: Duration = Duration::from_secs(1);
-const LONGEST_SPREAD: Duration = Duration::from_mins(10);
+const LONGEST_SPREAD: Duration = Duration::from_hours(1);
 const PUT_OFF_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The calls of marked messages of one handler or forward.
