@@ -182,10 +182,14 @@ impl GroupClaims {
             let full_for = self.groups[group]
                 .full_since
                 .map(|since| since.map(|since| since.elapsed()).unwrap_or_default());
+            let topics = self.mergeable(held, claims, group);
+            let slots = &claims.admission.slots;
             let is_stuck = !self.has_one_handler(claims, group)
-                && claims.admission.slots.free() > 0
+                && topics
+                    .iter()
+                    .any(|topic| slots.free_for(&claims.served(*topic).limiter) > 0)
                 && full_for.iter().any(|elapsed| *elapsed >= LONGEST_FULL);
-            for topic in self.mergeable(held, claims, group) {
+            for topic in topics {
                 let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
                     *full_for >= LONGEST_AWAITED
                         && claims.ordered.gate.awaits(claims.served(topic).topic, lane)
