@@ -169,6 +169,10 @@ impl Publisher<'_> {
                 if !skipped? {
                     return Ok(());
                 }
+                tracing::info!(
+                    topic,
+                    "another pattern has replaced this schedule for a while, so the ticks of that time are skipped"
+                );
                 last = until;
             }
         }
