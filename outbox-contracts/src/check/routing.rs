@@ -166,7 +166,10 @@ impl Topic<'_> {
                     Kind::Unread,
                     format!("this build drops the subscriber `{name}`, which still gets copies"),
                 )
-                .advise("Run `outbox unsubscribe` after the deploy.")
+                .advise(
+                    "If it is retired, run `outbox unsubscribe` after the deploy. If it is renamed, stop the old build and run \
+                     `outbox unsubscribe` with `--to` before the deploy.",
+                )
             });
         findings.collect()
     }
