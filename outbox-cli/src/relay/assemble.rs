@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use outbox::{
     __private::ReadyMade,
     Relay,
@@ -13,7 +14,11 @@ use outbox::{
     sink::{Forward, Forwards, Sink as _},
 };
 
-use super::{config::Config, destination::Destination, plan::Plan};
+use super::{
+    config::Config,
+    destination::{Destination, PROBE},
+    plan::Plan,
+};
 use crate::{
     database::{Database, Pool},
     failure::Failure,
@@ -120,20 +125,34 @@ pub(crate) fn without_topics(database: &Database, config: &Config) -> Result<Bui
     Ok(ready_made.apply(configured(database, config, forwards)))
 }
 
-/// Refuses a Redis that would lose the messages of any topic. The library checks only the topics that are known, and a pattern has none
-/// while the table is empty.
+/// Refuses a pattern's broker that would lose messages, or that denies the check for that. The library checks only the topics that are
+/// named, and a pattern has none while the table is empty.
 pub(crate) async fn check_persistence(config: &Config) -> Result<(), Failure> {
-    let outputs = config.patterns.targets().flat_map(|target| &target.outputs);
+    let patterns = config
+        .patterns
+        .entries()
+        .filter(|(name, _)| name.ends_with('*'));
+    let outputs = patterns
+        .filter_map(|(_, target)| target)
+        .flat_map(|target| &target.outputs);
     let servers = BTreeMap::from_iter(outputs.map(|output| (output.to.name(), &output.to)));
-    for to in servers.into_values().filter(|to| to.kind() == "redis") {
+    let checked = servers
+        .into_values()
+        .filter(|to| ["nats", "redis", "sns"].contains(&to.kind()));
+    try_join_all(checked.map(async |to| {
         // An unreachable server is reported by the checks that follow.
-        if let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(5), to.probe()).await
-            && error.to_string().contains("`allow_loss`")
-        {
-            return Err(Failure::Usage(format!("{to}: {error}")));
+        let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(5), to.probe()).await else {
+            return Ok(());
+        };
+        // A role may be limited to the real topics, so a denial for the invented one proves nothing.
+        let text = error.to_string();
+        if !error.is_unavailable() && text.contains("`allow_loss`") && !text.contains(PROBE) {
+            return Err(Failure::Usage(format!("{to}: {text}")));
         }
-    }
-    Ok(())
+        Ok(())
+    }))
+    .await
+    .map(drop)
 }
 
 /// Names a setting that the library refuses as the file names it.

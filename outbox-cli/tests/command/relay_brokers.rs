@@ -1,6 +1,6 @@
 //! A service without any Rust publishes by SQL, and its messages reach the brokers.
 
-use std::{collections::HashMap, process::Command};
+use std::{collections::HashMap, path::Path, process::Command};
 
 use aws_sdk_sqs::config::{BehaviorVersion, Credentials, Region};
 use outbox_tests::{
@@ -161,19 +161,60 @@ async fn stats_name_a_missing_permission_for_the_inbox_on_nats() {
     stats_name(r#"subscribe: { deny: "_INBOX.>" }"#, cause).await;
 }
 
-/// Forwards to NATS as a user with these permissions, until `outbox stats` shows the cause.
-async fn stats_name(permissions: &str, cause: &str) {
+#[tokio::test]
+#[ignore = "needs a server; run scripts/test"]
+async fn a_pattern_starts_only_if_nats_allows_the_check_against_loss() {
     let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
-    let (port, settings) = (free_port(), folder.path().join("nats.conf"));
+    // These are the subjects that the manual lists.
+    let check = r#""$JS.API.STREAM.NAMES", "$JS.API.STREAM.INFO.*", "$JS.API.CONSUMER.LIST.*""#;
+    for (more, is_refused) in [("", true), (check, false)] {
+        let permissions = format!(r#"publish: {{ allow: ["to.>", {more}] }}"#);
+        let (_nats, port) = start_nats(folder.path(), &permissions).await;
+        let text = format!(
+            "[relay]\nlisten = false\n[forward]\n'to.*' = 'nats.events'\n[nats.events]\nurl = 'nats://relay:none@127.0.0.1:{port}'\n"
+        );
+        let file = config(&text);
+        let args = [
+            "relay",
+            "--once",
+            "--config",
+            file.path().to_str().expect("a path"),
+        ];
+        for ran in [
+            dry_run(&db, &text).await,
+            within(LONG, outbox(&db, &args)).await,
+        ] {
+            let names_the_repair = ran.shown().contains("`allow_loss`");
+            assert_eq!(
+                (ran.code != 0, names_the_repair),
+                (is_refused, is_refused),
+                "{}",
+                ran.shown()
+            );
+        }
+    }
+    db.remove().await;
+}
+
+/// Starts NATS with the user `relay`, which has these permissions.
+async fn start_nats(folder: &Path, permissions: &str) -> (Process, u16) {
+    let (port, settings) = (free_port(), folder.join("nats.conf"));
     let user = format!("{{ user: relay, password: none, permissions: {{ {permissions} }} }}");
     std::fs::write(&settings, format!("authorization {{ users: [{user}] }}")).expect("a file");
-    let _nats = Process::start(
+    let nats = Process::start(
         Command::new("nats-server")
             .args(["-a", "127.0.0.1", "-p", &port.to_string(), "-c"])
             .arg(settings),
     );
     let connects = async || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
     eventually(LONG, connects, |answers| *answers).await;
+    (nats, port)
+}
+
+/// Forwards to NATS as a user with these permissions, until `outbox stats` shows the cause.
+async fn stats_name(permissions: &str, cause: &str) {
+    let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
+    let (_nats, port) = start_nats(folder.path(), permissions).await;
     let text = format!(
         r#"
         [forward]

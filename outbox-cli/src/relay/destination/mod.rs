@@ -42,6 +42,9 @@ use super::{config::Wrong, schemas::Schemas};
 /// All kinds of destination, including those that this build does not support.
 pub(crate) const KINDS: [&str; 7] = ["http", "kafka", "nats", "rabbitmq", "redis", "sns", "sqs"];
 
+/// The topic with which a destination is tried if no real one is known.
+pub(super) const PROBE: &str = "outbox-probe";
+
 /// A sink of any kind, with its name in the configuration.
 #[derive(Clone)]
 pub(crate) struct Destination(Arc<Inner>);
@@ -63,7 +66,7 @@ trait AnySink: Send + Sync {
 
     /// Tries the connection without a topic. Only an `unavailable` error has a meaning.
     fn probe(&self) -> BoxFuture<'_, Result<(), HandlerError>> {
-        self.check("outbox-probe")
+        self.check(PROBE)
     }
 }
 
