@@ -9,7 +9,7 @@ use std::{
 
 use outbox::source::{Checkpoint, Gap, Record, SourceError};
 use rdkafka::{
-    ClientConfig, Message as _, Offset, TopicPartitionList,
+    ClientConfig, Message as _, Offset, Timestamp, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer as _},
     error::{KafkaError, RDKafkaErrorCode as Code},
 };
@@ -21,6 +21,9 @@ use super::{
     restore::{self, Commits},
 };
 use crate::{InvalidConfig, context::Context};
+
+/// How far a producer's clock may be ahead.
+const CLOCK_SKEW_MS: i64 = 60_000;
 
 /// How long a read waits for its first record, and how often it checks meanwhile whether it was cancelled.
 const READ_WAIT: Duration = Duration::from_secs(1);
@@ -144,12 +147,13 @@ impl Member {
                     }
                     let part = restore::part(message.topic(), message.partition());
                     record = record.checkpoint(part, (message.offset() + 1).to_string());
-                    // Timestamps need not rise with the offsets.
+                    // Timestamps need not rise with the offsets. One from the future would hide that the topic was recreated.
                     let part = restore::time_part(message.topic(), message.partition());
                     let time = newest
                         .entry(part.clone())
                         .or_insert_with(|| restore::number(&self.checkpoint, &part));
-                    *time = message.timestamp().to_millis().max(*time);
+                    let latest = Timestamp::now().to_millis().map(|now| now + CLOCK_SKEW_MS);
+                    *time = message.timestamp().to_millis().min(latest).max(*time);
                     if let Some(time) = time {
                         record = record.checkpoint(part, time.to_string());
                     }
