@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Minute, Traffic};
 
 use crate::shown::{clock, duration, rate, thousands};
@@ -90,12 +90,12 @@ impl<'t> Series<'t> {
     }
 
     /// A small picture without labels.
-    pub(crate) fn sparkline(&self) -> Markup {
+    pub(crate) fn sparkline(&self) -> Html {
         self.picture("sparkline", self.figure.least_scale())
     }
 
     /// A picture with a title and labelled axes.
-    pub(crate) fn chart(&self) -> Markup {
+    pub(crate) fn chart(&self) -> Html {
         let length = self.traffic.minutes.len();
         html! {
             figure {
@@ -165,7 +165,7 @@ impl<'t> Series<'t> {
         }
     }
 
-    fn picture(&self, size: &str, least_scale: u64) -> Markup {
+    fn picture(&self, size: &str, least_scale: u64) -> Html {
         let top = self
             .points()
             .map(|(.., value)| value)

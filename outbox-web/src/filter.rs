@@ -1,6 +1,6 @@
 //! Filters for dead letters.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::DeadLetters;
 
 use crate::{fields::Fields, shown::exact};
@@ -70,7 +70,7 @@ impl Filter {
     }
 
     /// Describes the filter as a phrase that follows "dead letters".
-    pub(crate) fn words(&self) -> Markup {
+    pub(crate) fn words(&self) -> Html {
         html! {
             @if let Some(topic) = &self.topic { " in topic " strong { (exact(topic)) } }
             @if let Some(key) = &self.key { " with key " strong { (exact(key)) } }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::JournalEntry;
 use outbox_text::fingerprint;
 use uuid::Uuid;
@@ -20,7 +20,7 @@ const WINDOW: Duration = Duration::from_mins(1);
 const ENTRIES: u32 = 500;
 
 /// The hidden field that every form has.
-pub(crate) fn field() -> Markup {
+pub(crate) fn field() -> Html {
     html! { input type="hidden" name="shown" value=(Uuid::new_v4()); }
 }
 

@@ -2,21 +2,21 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox_text::{abridged, needs_escape, with_ambiguity};
 pub(crate) use outbox_text::{spaced_age as age, thousands};
 
 /// The limit at which message counts stop.
 pub(crate) const COUNTED: u64 = 10_000;
 
-/// Renders untrusted text from a publisher, handler or operator. Markup is escaped, invisible characters such as bidirectional
+/// Renders untrusted text from a publisher, handler or operator. Html is escaped, invisible characters such as bidirectional
 /// overrides are shown as escape sequences, and the text's direction cannot affect the text around it.
-pub(crate) fn foreign(text: &str) -> Markup {
+pub(crate) fn foreign(text: &str) -> Html {
     html! { bdi { (visible(text)) } }
 }
 
 /// Like [`foreign`], but truncates the text to `longest` characters.
-pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
+pub(crate) fn beginning(text: &str, longest: usize) -> Html {
     match text.char_indices().nth(longest) {
         None => foreign(text),
         Some((at, _)) => html! { bdi { (visible(&text[..at])) "…" } },
@@ -24,7 +24,7 @@ pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
 }
 
 /// Like [`foreign`], for a key or a filter. It also marks the spaces and other characters that could be overlooked.
-pub(crate) fn exact(text: &str) -> Markup {
+pub(crate) fn exact(text: &str) -> Html {
     const SPACE: char = '␣';
     html! {
         bdi {
@@ -41,7 +41,7 @@ pub(crate) fn exact(text: &str) -> Markup {
 }
 
 /// Renders a key in a table, or says that there is none.
-pub(crate) fn short_key(key: Option<&str>) -> Markup {
+pub(crate) fn short_key(key: Option<&str>) -> Html {
     match key {
         Some(key) => exact(&abridged(key, 80)),
         None => html! { em { "no key" } },
@@ -50,7 +50,7 @@ pub(crate) fn short_key(key: Option<&str>) -> Markup {
 
 /// Renders a topic name, allowing a line break after each dot. Plain SQL can insert any text as a topic, so one that is longer than
 /// any valid topic is truncated.
-pub(crate) fn name(topic: &str) -> Markup {
+pub(crate) fn name(topic: &str) -> Html {
     // An unnamed handler has its topic's name, also while it gets copies.
     let topic = topic.trim_suffix('@');
     if topic.len() > 255 {
@@ -59,7 +59,7 @@ pub(crate) fn name(topic: &str) -> Markup {
     html! { bdi { @for part in topic.split_inclusive('.') { (visible(part)) wbr; } } }
 }
 
-fn visible(text: &str) -> Markup {
+fn visible(text: &str) -> Html {
     let parts = text.split_inclusive(is_escaped).map(|part| {
         let last = part.chars().next_back().filter(|c| is_escaped(*c));
         let plain = &part[..part.len() - last.map_or(0, char::len_utf8)];
@@ -87,7 +87,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// Formats a count for a table column. Zeros are dimmed, so that other values are easy to spot.
-pub(crate) fn number(number: u64) -> Markup {
+pub(crate) fn number(number: u64) -> Html {
     html! {
         @match number {
             0 => span.none { "0" },
@@ -134,7 +134,7 @@ pub(crate) fn since(time: SystemTime) -> Duration {
 }
 
 /// Renders the time elapsed since `time`, with the exact time as a tooltip.
-pub(crate) fn ago(time: SystemTime) -> Markup {
+pub(crate) fn ago(time: SystemTime) -> Html {
     html! { time datetime=(stamp(time)) title=(written(time)) { (age(since(time))) } }
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn ahead(time: SystemTime) -> String {
 }
 
 /// Renders an absolute date and time.
-pub(crate) fn moment(time: SystemTime) -> Markup {
+pub(crate) fn moment(time: SystemTime) -> Html {
     let text = written(time);
     let (day, hour) = text.split_once(' ').unwrap_or_default();
     html! { time datetime=(stamp(time)) { span { (day) } " " span { (hour) } } }

@@ -1,6 +1,6 @@
 //! Helpers for showing a topic's name and counts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{RouteStats, TopicStatus};
 
 use crate::shown::{COUNTED, count, number};
@@ -12,7 +12,7 @@ pub(crate) fn split(name: &str) -> (&str, Option<&str>) {
 }
 
 /// Formats one of a topic's counts, with a `+` if there may be more.
-pub(crate) fn topic_count(topic: &TopicStatus<'_>, rows: u64) -> Markup {
+pub(crate) fn topic_count(topic: &TopicStatus<'_>, rows: u64) -> Html {
     if topic
         .limit
         .is_some_and(|limit| (limit..COUNTED).contains(&rows))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, response::Redirect};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::Stats;
 
 use super::{
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The notice that is shown while all topics are paused.
-pub(crate) fn notice(stats: &Stats) -> Markup {
+pub(crate) fn notice(stats: &Stats) -> Html {
     html! {
         @if let Some(paused) = &stats.all_paused {
             p.summary {
@@ -35,7 +35,7 @@ pub(crate) fn notice(stats: &Stats) -> Markup {
 }
 
 /// The form that pauses or resumes all topics.
-pub(crate) fn section(visit: &Visit, stats: &Stats) -> Markup {
+pub(crate) fn section(visit: &Visit, stats: &Stats) -> Html {
     html! {
         @if visit.rights().pause {
             h2 { "Deliveries" }

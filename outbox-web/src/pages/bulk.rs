@@ -8,7 +8,7 @@ use axum::{
     http::Uri,
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::{
     Outbox,
     operator::{Bulk, Plan, Progress},
@@ -141,7 +141,7 @@ fn carried<T: std::str::FromStr>(text: &str) -> Result<T, Failure> {
 }
 
 /// The button that retries the failing messages of a topic or subscriber, if the operator may.
-pub(super) fn retry_button(visit: &Visit, topic: &str) -> Markup {
+pub(super) fn retry_button(visit: &Visit, topic: &str) -> Html {
     let filter = Filter {
         topic: Some(topic.to_owned()),
         ..Filter::default()
@@ -150,7 +150,7 @@ pub(super) fn retry_button(visit: &Visit, topic: &str) -> Markup {
 }
 
 /// A button that leads to a confirmation page.
-fn button(visit: &Visit, verb: Verb, filter: &Filter, text: &str) -> Markup {
+fn button(visit: &Visit, verb: Verb, filter: &Filter, text: &str) -> Html {
     let inside = html! {
         input type="hidden" name="filter" value=(filter.packed());
         button.plain name="what" value=(verb.name()) { (text) }
@@ -163,7 +163,7 @@ pub(crate) async fn ask(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let change = Change::of(&app, &fields, &visit)?;
     let Change {
         verb, ref filter, ..
@@ -296,7 +296,7 @@ pub(crate) async fn progress(
     Extension(visit): Extension<Visit>,
     uri: Uri,
     Posted(fields): Posted,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let change = Change::of(&app, &fields, &visit)?;
     let plan: Plan = carried(fields.text("plan"))?;
     let query = Fields::read(uri.query().unwrap_or_default().as_bytes());

@@ -8,7 +8,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Correction, Story};
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -99,7 +99,7 @@ struct Draft {
 }
 
 /// The editor for the stored payload of a dead letter.
-pub(super) fn editor(visit: &Visit, story: &Story, payload: &str) -> Markup {
+pub(super) fn editor(visit: &Visit, story: &Story, payload: &str) -> Html {
     let layout = Layout::of(payload);
     let draft = Draft {
         id: story.id,
@@ -114,7 +114,7 @@ pub(super) fn editor(visit: &Visit, story: &Story, payload: &str) -> Markup {
 }
 
 /// The edit form. `agreed` holds the field changes that the operator is being asked to confirm.
-fn edit(visit: &Visit, draft: &Draft, agreed: &str) -> Markup {
+fn edit(visit: &Visit, draft: &Draft, agreed: &str) -> Html {
     let path = format!("messages/{}/correct", draft.id);
     let inside = html! {
         input type="hidden" name="before" value=(draft.before.packed());
@@ -133,7 +133,7 @@ fn edit(visit: &Visit, draft: &Draft, agreed: &str) -> Markup {
     form(visit, &path, &inside)
 }
 
-fn question(visit: &Visit, draft: &Draft, changes: &Changes) -> Markup {
+fn question(visit: &Visit, draft: &Draft, changes: &Changes) -> Html {
     let names = |names: &[String]| {
         html! { @for (n, name) in names.iter().enumerate() { @if n > 0 { ", " } strong { (foreign(name)) } } }
     };
@@ -173,7 +173,7 @@ async fn conflict(app: &App, visit: &Visit, draft: &Draft) -> Response {
     refusal(visit, draft, &failure, &details)
 }
 
-fn refusal(visit: &Visit, draft: &Draft, failure: &Failure, details: &Markup) -> Response {
+fn refusal(visit: &Visit, draft: &Draft, failure: &Failure, details: &Html) -> Response {
     let main = html! {
         h1 { (failure.title) }
         p.notice role="alert" { (foreign(&failure.text)) }

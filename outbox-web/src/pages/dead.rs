@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{DeadLetter, DeadLettersCursor};
 
 use super::{
@@ -32,7 +32,7 @@ pub(crate) async fn by_link(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     if uri.query() == Some(restore::QUERY) {
         return Ok(restore::show(Extension(visit)).await);
     }
@@ -45,7 +45,7 @@ pub(crate) async fn by_form(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     Posted(fields): Posted,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let filter = match fields.text("filter") {
         "" if fields.given("all_reasons").is_some() => Filter::of(&fields),
         "" => Filter {
@@ -63,7 +63,7 @@ async fn list(
     visit: &Visit,
     filter: &Filter,
     after: Option<DeadLettersCursor>,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let mut letters = filter.choose(app.dead_letters(&app.outbox, visit.operator()));
     if let Some(after) = after {
         letters = letters.after(after);
@@ -100,7 +100,7 @@ async fn list(
     Ok(page(visit, "Dead letters", Watch::Still, main))
 }
 
-fn choice(visit: &Visit, filter: &Filter) -> Markup {
+fn choice(visit: &Visit, filter: &Filter) -> Html {
     let field = |name: &str, label: &str, value: &Option<String>| {
         html! {
             label { (label) input name=(name) value=[value.as_deref()] autocomplete="off"; }
@@ -121,7 +121,7 @@ fn choice(visit: &Visit, filter: &Filter) -> Markup {
 }
 
 /// The buttons for bulk actions on all dead letters that match the filter.
-fn change(visit: &Visit, filter: &Filter) -> Markup {
+fn change(visit: &Visit, filter: &Filter) -> Html {
     let rights = visit.rights();
     html! {
         @if rights.redrive || rights.discard {
@@ -140,11 +140,11 @@ pub(super) const UNBLOCKS: &str =
     "If a discarded message blocks its key, the later messages of that key are then delivered.";
 
 /// Says that a dead letter blocks its key.
-pub(super) fn blocks_key(waiting: u64) -> Markup {
+pub(super) fn blocks_key(waiting: u64) -> Html {
     html! { "Blocks its key: " (count(waiting)) @if waiting == 1 { " message waits" } @else { " messages wait" } " behind it." }
 }
 
-fn table(visit: &Visit, letters: &[DeadLetter], filter: &Filter) -> Markup {
+fn table(visit: &Visit, letters: &[DeadLetter], filter: &Filter) -> Html {
     let controls = Controls::new(visit, [Action::Redrive, Action::Discard]);
     controls.around(&html! {
         (selection::origin(&filter.packed()))
@@ -180,7 +180,7 @@ fn table(visit: &Visit, letters: &[DeadLetter], filter: &Filter) -> Markup {
     })
 }
 
-pub(crate) fn last_error(error: Option<&str>) -> Markup {
+pub(crate) fn last_error(error: Option<&str>) -> Html {
     html! {
         @match error {
             Some(error) => span.error { (beginning(error, LONGEST)) },

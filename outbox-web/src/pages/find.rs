@@ -7,7 +7,7 @@ use axum::{
     extract::State,
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Found, MessageRef, Scan, Standing, Story};
 use uuid::Uuid;
 
@@ -153,7 +153,7 @@ async fn missing_blockers(app: &App, found: &[Story]) -> Result<Vec<Story>, Fail
     Ok(app.tables.messages(&app.outbox).get(&ids).await?)
 }
 
-fn scan_form(visit: &Visit, what: &str, topic: Option<&str>, inside: &Markup) -> Markup {
+fn scan_form(visit: &Visit, what: &str, topic: Option<&str>, inside: &Html) -> Html {
     let fields = html! {
         input type="hidden" name="scan" value="all";
         input type="hidden" name="what" value=(what);
@@ -174,7 +174,7 @@ fn list(
     key: Option<&str>,
     found: &Found,
     named: Option<Story>,
-) -> Markup {
+) -> Html {
     let main = html! {
         @if let Some(key) = key {
             h1 { "Messages with key " (exact(key)) }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{EndpointRole, LiveRelay, Stats};
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 const FEW: usize = 5;
 
 /// The flow of a whole topic, even if `queue` names one of its subscribers.
-pub(super) fn section(visit: &Visit, stats: &Stats, queue: &str) -> Markup {
+pub(super) fn section(visit: &Visit, stats: &Stats, queue: &str) -> Html {
     let (topic, _) = split(queue);
     let mut endpoints = BTreeMap::<_, Vec<&LiveRelay>>::new();
     for relay in &stats.relays {
@@ -78,7 +78,7 @@ pub(super) fn role_name(role: EndpointRole) -> &'static str {
     }
 }
 
-pub(super) fn relays(stats: &Stats) -> Markup {
+pub(super) fn relays(stats: &Stats) -> Html {
     let row = |relay: &LiveRelay| {
         let topics: BTreeSet<_> = relay
             .routes
@@ -118,7 +118,7 @@ pub(super) fn relays(stats: &Stats) -> Markup {
 }
 
 /// A relay's name, host and build.
-fn identity(relay: &LiveRelay) -> Markup {
+fn identity(relay: &LiveRelay) -> Html {
     let name = match relay.name() {
         // The ready-made relay's default name continues with hashes of its settings.
         Some(name) if name.starts_with("outbox relay with ") => "outbox relay",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::{Error, operator::JournalEntry};
 use outbox_text::abridged;
 use serde_json::{Map, Value};
@@ -26,7 +26,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let query = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let topic = query.given("topic");
     let before = query.given("before").map(str::parse).transpose();
@@ -91,7 +91,7 @@ pub(super) fn link(
     visit: &Visit,
     entries: &Result<Vec<JournalEntry>, Error>,
     topic: Option<&str>,
-) -> Markup {
+) -> Html {
     html! {
         @if entries.as_ref().is_ok_and(|entries| entries.len() == LATEST as usize) {
             p { a href=(visit.links().with("journal", "topic", topic.unwrap_or_default())) { "Show the whole journal" } }
@@ -100,7 +100,7 @@ pub(super) fn link(
 }
 
 /// Describes an entry about a message, next to that message.
-pub(super) fn sentence(visit: &Visit, entry: &JournalEntry) -> Markup {
+pub(super) fn sentence(visit: &Visit, entry: &JournalEntry) -> Html {
     html! {
         (ago(entry.at)) " ago, " (foreign(entry.operator.as_deref().unwrap_or("an unnamed operator"))) " "
         (told(visit, entry, entry.message))
@@ -113,7 +113,7 @@ pub(crate) fn section(
     visit: &Visit,
     entries: &Result<Vec<JournalEntry>, Error>,
     here: Option<Uuid>,
-) -> Markup {
+) -> Html {
     html! {
         @match entries {
             Ok(entries) if entries.is_empty() => {}
@@ -126,7 +126,7 @@ pub(crate) fn section(
     }
 }
 
-fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Markup {
+fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Html {
     html! {
         table {
             thead {
@@ -154,7 +154,7 @@ fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Markup 
     }
 }
 
-fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
+fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Html {
     let did = match &*entry.action {
         "redrive" => "redrove",
         "correct" => "corrected and redrove",
@@ -203,7 +203,7 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
 }
 
 /// Lists the other criteria by which an action selected its messages.
-fn criteria(visit: &Visit, entry: &JournalEntry) -> Markup {
+fn criteria(visit: &Visit, entry: &JournalEntry) -> Html {
     let criteria = entry
         .filter
         .as_deref()

@@ -7,7 +7,7 @@ use axum::{
     extract::{Path, State},
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::{
     Error,
     operator::{Contents, MessageAction, Standing, Story},
@@ -30,7 +30,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     Path(id): Path<String>,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let id = read(&id)?;
     let story = app.tables.story(&app.outbox, id.into()).await?;
     told(&app, &visit, id, story, None).await
@@ -42,7 +42,7 @@ pub(crate) async fn look(
     Extension(visit): Extension<Visit>,
     Path(id): Path<String>,
     Posted(fields): Posted,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let person = visit.allowed(|rights| rights.see_payloads)?;
     let id = read(&id)?;
     // The story is read first, so that an editor never has an old payload together with a newer count of redrives.
@@ -67,7 +67,7 @@ async fn told(
     id: Uuid,
     story: Option<Story>,
     contents: Option<Contents>,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let journal_of = |id| app.tables.journal(&app.outbox).message(id).limit(20);
     let mut journal = journal_of(id).list().await;
     // A published id leads to one of the message's copies, which has entries of its own.
@@ -133,7 +133,7 @@ async fn told(
 }
 
 /// Describes a message's status and what happens next.
-pub(crate) fn standing(visit: &Visit, story: &Story) -> Markup {
+pub(crate) fn standing(visit: &Visit, story: &Story) -> Html {
     let hides_due_time = matches!(
         story.standing,
         Standing::Paused { .. } | Standing::Unavailable { .. } | Standing::Unrouted
@@ -184,7 +184,7 @@ pub(crate) fn standing(visit: &Visit, story: &Story) -> Markup {
     }
 }
 
-fn facts(story: &Story) -> Markup {
+fn facts(story: &Story) -> Html {
     html! {
         dl {
             dt { "Id" } dd { code { (story.id) } }
@@ -205,7 +205,7 @@ fn facts(story: &Story) -> Markup {
 }
 
 /// Lists the subscribers' copies of the message, and links to the others.
-fn copies(visit: &Visit, story: &Story) -> Markup {
+fn copies(visit: &Visit, story: &Story) -> Html {
     html! {
         @if !story.copies.is_empty() {
             h2 { "Copies" }
@@ -230,7 +230,7 @@ fn copies(visit: &Visit, story: &Story) -> Markup {
     }
 }
 
-fn errors(visit: &Visit, story: &Story) -> Markup {
+fn errors(visit: &Visit, story: &Story) -> Html {
     html! {
         @if !story.errors.is_empty() {
             h2 { "Errors" }
@@ -261,7 +261,7 @@ fn to(story: &Story, action: &str) -> String {
 }
 
 /// The buttons for the most common actions, shown at the top of the page.
-fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
+fn actions(visit: &Visit, story: &Story, is_open: bool) -> Html {
     let rights = visit.rights();
     let has_payload = !matches!(story.standing, Standing::Discarded { .. });
     html! {
@@ -286,7 +286,7 @@ fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
     }
 }
 
-fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
+fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Html {
     let rights = visit.rights();
     html! {
         h2 { "Payload" }
@@ -309,7 +309,7 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
     }
 }
 
-fn discarding(visit: &Visit, story: &Story) -> Markup {
+fn discarding(visit: &Visit, story: &Story) -> Html {
     html! {
         @if story.allows(MessageAction::Discard) && visit.rights().discard {
             h2 { "Discard this message" }

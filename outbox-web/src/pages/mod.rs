@@ -18,7 +18,7 @@ mod traffic;
 mod troubles;
 pub(crate) mod waiting;
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::{around::Visit, failure::Failure, repeated, shown::foreign};
 
@@ -30,7 +30,7 @@ pub(crate) enum Watch {
 }
 
 /// Wraps the main content in the page layout.
-pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Markup {
+pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Html) -> Html {
     let links = visit.links();
     html! {
         (DOCTYPE)
@@ -61,7 +61,7 @@ pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Ma
     }
 }
 
-fn search(visit: &Visit) -> Markup {
+fn search(visit: &Visit) -> Html {
     let inside = html! {
         label {
             span.unseen { "Find a message by id, key, correlation id or dedup key" }
@@ -76,7 +76,7 @@ fn search(visit: &Visit) -> Markup {
     form(visit, "find", &inside)
 }
 
-pub(crate) fn failure(visit: &Visit, failure: &Failure) -> Markup {
+pub(crate) fn failure(visit: &Visit, failure: &Failure) -> Html {
     let main = html! {
         h1 { (failure.title) }
         p { (foreign(&failure.text)) }
@@ -86,7 +86,7 @@ pub(crate) fn failure(visit: &Visit, failure: &Failure) -> Markup {
 }
 
 /// A POST form that carries the CSRF token.
-pub(crate) fn form(visit: &Visit, path: &str, inside: &Markup) -> Markup {
+pub(crate) fn form(visit: &Visit, path: &str, inside: &Html) -> Html {
     html! {
         form method="post" action=(visit.links().to(path)) {
             input type="hidden" name="token" value=(visit.token());
@@ -97,7 +97,7 @@ pub(crate) fn form(visit: &Visit, path: &str, inside: &Markup) -> Markup {
 }
 
 /// A form that reloads the current page. The script also submits it to refresh the page.
-pub(crate) fn again(visit: &Visit, path: &str, inside: &Markup) -> Markup {
+pub(crate) fn again(visit: &Visit, path: &str, inside: &Html) -> Html {
     html! {
         form method="post" action=(visit.links().to(path)) data-again {
             input type="hidden" name="token" value=(visit.token());

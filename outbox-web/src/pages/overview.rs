@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Problem, Stats, TopicStatus, Traffic};
 
 use super::{Watch, all, flow, journal, page, pause::Notice, reasons, traffic, troubles};
@@ -27,7 +27,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let stats = app.stats(visit.operator()).await?;
     let topics = stats.handlers();
     let query = Fields::read(uri.query().unwrap_or_default().as_bytes());
@@ -90,7 +90,7 @@ pub(crate) async fn show(
     Ok(page(&visit, "Topics", Watch::Live, main))
 }
 
-fn gaps(stats: &Stats) -> Markup {
+fn gaps(stats: &Stats) -> Html {
     html! {
         @for (name, source) in &stats.sources {
             @if let Some((gap, at)) = source.recent_gap() {
@@ -103,7 +103,7 @@ fn gaps(stats: &Stats) -> Markup {
     }
 }
 
-fn summary(topics: &[TopicStatus<'_>]) -> Markup {
+fn summary(topics: &[TopicStatus<'_>]) -> Html {
     let troubled = topics
         .iter()
         .filter(|topic| !matches!(topic.problems()[..], [] | [Problem::WasUnavailable]));
@@ -129,8 +129,8 @@ pub(super) fn table(
     visit: &Visit,
     topics: &[&TopicStatus<'_>],
     history: Option<&BTreeMap<String, Traffic>>,
-    notes: impl Fn(&TopicStatus<'_>, Option<&Traffic>) -> Option<Markup>,
-) -> Markup {
+    notes: impl Fn(&TopicStatus<'_>, Option<&Traffic>) -> Option<Html>,
+) -> Html {
     html! {
         table.topics {
             thead {
@@ -152,7 +152,7 @@ pub(super) fn table(
     }
 }
 
-fn row(visit: &Visit, topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Markup {
+fn row(visit: &Visit, topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Html {
     let sparkline = |figure| {
         traffic
             .map(|traffic| Series::new(figure, traffic).sparkline())
@@ -183,7 +183,7 @@ fn row(visit: &Visit, topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Mar
     }
 }
 
-fn paging(part: &str, current: usize, pages: usize) -> Markup {
+fn paging(part: &str, current: usize, pages: usize) -> Html {
     let part: String = form_urlencoded::byte_serialize(part.as_bytes()).collect();
     html! {
         p.choices {

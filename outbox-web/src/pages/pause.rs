@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, response::Redirect};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Paused, Stats, TopicStatus};
 
 use super::form;
@@ -27,7 +27,7 @@ pub(super) enum Notice {
 
 impl Notice {
     /// Shows the notice that the query names, unless the pause has changed since. A live page keeps its query.
-    pub(super) fn show(query: &Fields, is_paused: bool) -> Markup {
+    pub(super) fn show(query: &Fields, is_paused: bool) -> Html {
         let current: &[Self] = if is_paused {
             &[Self::AlreadyPaused, Self::PausedAgain]
         } else {
@@ -78,7 +78,7 @@ impl Notice {
 }
 
 /// The hidden field with the time of the newest pause that a form would end.
-pub(super) fn seen<'s>(pauses: impl IntoIterator<Item = &'s Paused>) -> Markup {
+pub(super) fn seen<'s>(pauses: impl IntoIterator<Item = &'s Paused>) -> Html {
     html! { input type="hidden" name="paused_at" value=(newest(pauses)); }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn lifted_by<'s>(stats: &'s Stats, name: &str) -> impl Iterator<Item 
 }
 
 /// The forms on a topic's page.
-pub(super) fn section(visit: &Visit, stats: &Stats, topic: &TopicStatus<'_>) -> Markup {
+pub(super) fn section(visit: &Visit, stats: &Stats, topic: &TopicStatus<'_>) -> Html {
     let name = topic.name;
     let is_paused = named(stats, name).or(named(stats, split(name).0)).is_some();
     html! {
@@ -138,7 +138,7 @@ pub(super) fn section(visit: &Visit, stats: &Stats, topic: &TopicStatus<'_>) -> 
 }
 
 /// The buttons that end the pause of a topic or subscriber. None of them could end a pause of all topics.
-pub(super) fn resume_forms(visit: &Visit, stats: &Stats, name: &str) -> Markup {
+pub(super) fn resume_forms(visit: &Visit, stats: &Stats, name: &str) -> Html {
     let topic = split(name).0;
     html! {
         @if visit.rights().pause {
@@ -157,7 +157,7 @@ pub(super) fn resume_forms(visit: &Visit, stats: &Stats, name: &str) -> Markup {
     }
 }
 
-fn resume_form(visit: &Visit, stats: &Stats, name: &str, button: &str) -> Markup {
+fn resume_form(visit: &Visit, stats: &Stats, name: &str, button: &str) -> Html {
     let inside = html! {
         input type="hidden" name="topic" value=(name);
         (seen(lifted_by(stats, name)))

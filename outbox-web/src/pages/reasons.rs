@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Watch, dead::last_error, form, page};
 use crate::{
@@ -26,7 +26,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let query = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let topic = query.exact("topic");
     let reasons = match topic {
@@ -46,7 +46,7 @@ pub(crate) async fn show(
 }
 
 /// The most frequent reasons of all topics or of one, under a heading.
-pub(super) fn section(visit: &Visit, reasons: &Reasons, topic: Option<&str>) -> Markup {
+pub(super) fn section(visit: &Visit, reasons: &Reasons, topic: Option<&str>) -> Html {
     html! { h2 { (TITLE) } (table(visit, reasons, topic, 0, FEW)) }
 }
 
@@ -57,7 +57,7 @@ fn table(
     topic: Option<&str>,
     skipped: usize,
     most: usize,
-) -> Markup {
+) -> Html {
     let may_redrive = visit.rights().redrive;
     let end = skipped + most;
     let more = reasons.reasons.len().saturating_sub(end);
@@ -109,7 +109,7 @@ fn table(
 }
 
 /// A table of the most frequent reasons, with their counts.
-pub(super) fn counts(reasons: &Reasons, most: usize) -> Markup {
+pub(super) fn counts(reasons: &Reasons, most: usize) -> Html {
     let more = reasons.reasons.len().saturating_sub(most);
     html! {
         table {

@@ -5,7 +5,7 @@
 //! request gets an empty page, which the script fills by submitting the stored fields.
 
 use axum::Extension;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Watch, page};
 use crate::around::Visit;
@@ -18,7 +18,7 @@ pub(crate) const QUERY: &str = "again";
 pub(crate) struct Repeatable;
 
 /// The empty page. Its text remains if the browser has no stored fields, for example because the URL was copied.
-pub(crate) async fn show(Extension(visit): Extension<Visit>) -> Markup {
+pub(crate) async fn show(Extension(visit): Extension<Visit>) -> Html {
     let main = html! {
         h1 { "This page showed the result of a form" }
         p { "The form's fields are not part of the URL. " a href=(visit.links().home()) { "Start again from the overview" } "." }

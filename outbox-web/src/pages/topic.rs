@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{BlockedKey, BlockedKeysPage, BlockerState, RouteStats, TopicStatus};
 
 use super::{
@@ -29,7 +29,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let name = fields.text("name");
     let stats = app.stats_of(visit.operator(), name).await?;
@@ -140,7 +140,7 @@ pub(crate) async fn show(
     Ok(page(&visit, name, Watch::Live, main))
 }
 
-fn counts(topic: &TopicStatus<'_>) -> Markup {
+fn counts(topic: &TopicStatus<'_>) -> Html {
     html! {
         table {
             thead {
@@ -174,7 +174,7 @@ fn counts(topic: &TopicStatus<'_>) -> Markup {
     }
 }
 
-fn postponed(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
+fn postponed(visit: &Visit, topic: &TopicStatus<'_>) -> Html {
     html! {
         @for route in &topic.versions {
             @if let Some((oldest, id)) = route.oldest_postponed.zip(route.last_postponed) {
@@ -188,7 +188,7 @@ fn postponed(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
     }
 }
 
-fn keys(visit: &Visit, keys: &[BlockedKey]) -> Markup {
+fn keys(visit: &Visit, keys: &[BlockedKey]) -> Html {
     html! {
         table {
             thead {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::{
     Error,
     operator::{TopicStatus, Traffic, Trend},
@@ -79,7 +79,7 @@ pub(super) fn section(
     topic: &TopicStatus<'_>,
     traffic: &Traffic,
     view: View,
-) -> Markup {
+) -> Html {
     let (view, ref traffic) = view.fitted(traffic.clone());
     let other = View {
         as_table: !view.as_table,
@@ -112,7 +112,7 @@ pub(super) fn section(
 }
 
 /// Explains why a page has no charts. The rest of the page works without the history.
-pub(super) fn unreadable(error: &Error) -> Markup {
+pub(super) fn unreadable(error: &Error) -> Html {
     html! { p.note { "The traffic history is not available: " (foreign(&error.to_string())) } }
 }
 
@@ -163,7 +163,7 @@ pub(super) fn outlook(topic: &TopicStatus<'_>, traffic: &Traffic) -> Option<Stri
 }
 
 /// Lists the minutes that have ended, newest first. A gap takes one row.
-fn table(traffic: &Traffic) -> Markup {
+fn table(traffic: &Traffic) -> Html {
     let minutes: Vec<_> = traffic.minutes.iter().enumerate().rev().skip(1).collect();
     html! {
         table {

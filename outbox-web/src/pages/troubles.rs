@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::{Incident, Problem, TopicStatus, Traffic};
 
 use super::{bulk, dead, flow::role_name, traffic::outlook};
@@ -22,7 +22,7 @@ pub(super) fn list(
     topic: &TopicStatus<'_>,
     traffic: Option<&Traffic>,
     reasons: Option<&Reasons>,
-) -> Option<Markup> {
+) -> Option<Html> {
     let troubles = topic.problems();
     let backlog = backlog(topic, traffic);
     (!troubles.is_empty() || backlog.is_some()).then(|| {
@@ -36,7 +36,7 @@ pub(super) fn list(
 }
 
 /// Describes a topic's backlog, if it has one.
-pub(super) fn backlog(topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Option<Markup> {
+pub(super) fn backlog(topic: &TopicStatus<'_>, traffic: Option<&Traffic>) -> Option<Html> {
     let outlook = outlook(topic, traffic?)?;
     Some(html! { span.tag { "backlog" } " " (outlook) })
 }
@@ -46,7 +46,7 @@ pub(super) fn incidents(
     visit: &Visit,
     incidents: &[Incident<'_>],
     reasons: Option<&Reasons>,
-) -> Markup {
+) -> Html {
     html! {
         @if !incidents.is_empty() {
             table.incidents aria-label="Problems" {
@@ -70,7 +70,7 @@ pub(super) fn incidents(
 }
 
 /// Links to the topics of an incident.
-fn members(visit: &Visit, incident: &Incident<'_>) -> Markup {
+fn members(visit: &Visit, incident: &Incident<'_>) -> Html {
     let section = if incident.problem == Problem::Blocked {
         "#blocked"
     } else {
@@ -91,7 +91,7 @@ fn members(visit: &Visit, incident: &Incident<'_>) -> Markup {
 }
 
 /// The link or button with which an operator begins to solve a topic's problem.
-fn remedy(visit: &Visit, topic: &TopicStatus<'_>, trouble: Problem) -> Markup {
+fn remedy(visit: &Visit, topic: &TopicStatus<'_>, trouble: Problem) -> Html {
     html! {
         @match trouble {
             Problem::Failing => { " " (bulk::retry_button(visit, queue_with(topic, |route| route.failing))) }
@@ -106,7 +106,7 @@ fn describe(
     topic: &TopicStatus<'_>,
     trouble: Problem,
     reasons: Option<&Reasons>,
-) -> Markup {
+) -> Html {
     html! {
         @match trouble {
             Problem::Unrouted => {
@@ -196,7 +196,7 @@ fn describe(
 }
 
 /// Names the topic's handler or destination, at the start of a sentence.
-fn consumer(topic: &TopicStatus<'_>) -> Markup {
+fn consumer(topic: &TopicStatus<'_>) -> Html {
     html! {
         @match topic.consumer {
             Some(consumer) => { (role_name(consumer.role)) " " code { (foreign(&consumer.name)) } }

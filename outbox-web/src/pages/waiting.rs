@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Watch, page, selection};
 use crate::{
@@ -24,7 +24,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let topic = fields.text("topic");
     if topic.is_empty() {
@@ -53,7 +53,7 @@ pub(crate) async fn show(
 }
 
 /// Lists the topics that have waiting messages.
-async fn topics(app: &App, visit: &Visit) -> Result<Markup, Failure> {
+async fn topics(app: &App, visit: &Visit) -> Result<Html, Failure> {
     let stats = app.stats(visit.operator()).await?;
     let mut topics = stats.handlers();
     topics.retain(|topic| topic.waiting() > 0);

@@ -1,6 +1,6 @@
 //! The checkboxes and buttons with which other pages start an action.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::Story;
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ impl<'v> Controls<'v> {
     }
 
     /// Wraps a table that has this value's checkboxes in a form, below the buttons.
-    pub(crate) fn around(&self, table: &Markup) -> Markup {
+    pub(crate) fn around(&self, table: &Html) -> Html {
         html! {
             @if self.actions.is_empty() { (table) } @else {
                 div.selection {
@@ -44,7 +44,7 @@ impl<'v> Controls<'v> {
         }
     }
 
-    pub(crate) fn header_cell(&self) -> Markup {
+    pub(crate) fn header_cell(&self) -> Html {
         html! {
             @if !self.actions.is_empty() {
                 td.select { label { input type="checkbox" data-all autocomplete="off" aria-label="Select all messages on this page"; } }
@@ -53,7 +53,7 @@ impl<'v> Controls<'v> {
     }
 
     /// Without `autocomplete="off"`, Back would tick the boxes at the same positions in a list that now has other messages.
-    pub(crate) fn cell(&self, id: Uuid) -> Markup {
+    pub(crate) fn cell(&self, id: Uuid) -> Html {
         html! {
             @if !self.actions.is_empty() {
                 td.select { label { input type="checkbox" name="id" value=(id) autocomplete="off" aria-label={ "Select message " (id) }; } }
@@ -61,7 +61,7 @@ impl<'v> Controls<'v> {
         }
     }
 
-    fn buttons(&self) -> Markup {
+    fn buttons(&self) -> Html {
         html! {
             @for action in &self.actions {
                 button.plain name="what" value=(action.name()) {
@@ -73,7 +73,7 @@ impl<'v> Controls<'v> {
 }
 
 /// The buttons for one message. Its page has forms of its own for a redrive and a discard.
-pub(crate) fn for_message(visit: &Visit, story: &Story) -> Markup {
+pub(crate) fn for_message(visit: &Visit, story: &Story) -> Html {
     let actions = Action::ALL.into_iter().filter(|action| {
         !matches!(action, Action::Redrive | Action::Discard)
             && action.obstacle(Some(story)).is_none()
@@ -90,7 +90,7 @@ pub(crate) fn for_message(visit: &Visit, story: &Story) -> Markup {
 }
 
 /// The button that skips the dead letter that blocks a key.
-pub(crate) fn for_blocker(visit: &Visit, id: Uuid) -> Markup {
+pub(crate) fn for_blocker(visit: &Visit, id: Uuid) -> Html {
     html! {
         @if Action::Skip.permission()(visit.rights()) {
             (form(visit, "selection", &html! {
@@ -102,7 +102,7 @@ pub(crate) fn for_blocker(visit: &Visit, id: Uuid) -> Markup {
 }
 
 /// A table of messages, with the controls for the actions that apply to any of them.
-pub(crate) fn table(visit: &Visit, stories: &[Story]) -> Markup {
+pub(crate) fn table(visit: &Visit, stories: &[Story]) -> Html {
     let applies = |action: &Action| {
         stories
             .iter()

@@ -1,6 +1,6 @@
 //! The table of selected messages, on the confirmation page and in the report.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::operator::Story;
 use uuid::Uuid;
 
@@ -41,7 +41,7 @@ impl<'s> Label<'s> {
     }
 
     /// The cell that links to the message. The end of the id distinguishes the messages of a key, because ids begin with a time.
-    pub(super) fn heading(&self, visit: &Visit) -> Markup {
+    pub(super) fn heading(&self, visit: &Visit) -> Html {
         let id = self.id;
         html! {
             th scope="row" {
@@ -60,7 +60,7 @@ impl<'s> Label<'s> {
 pub(super) const ORIGIN: &str = "origin";
 
 /// The hidden field [`ORIGIN`].
-pub(crate) fn origin(filter: &str) -> Markup {
+pub(crate) fn origin(filter: &str) -> Html {
     html! { input type="hidden" name=(ORIGIN) value=(filter); }
 }
 
@@ -70,8 +70,8 @@ pub(super) fn list(
     action: Action,
     origin: Option<&str>,
     column: &str,
-    rows: &[(Label<'_>, Markup)],
-) -> Markup {
+    rows: &[(Label<'_>, Html)],
+) -> Html {
     let topics = Vec::from_iter(rows.iter().filter_map(|(label, _)| label.topic));
     html! {
         @if topics.iter().any(|topic| topic.contains('@')) {
@@ -90,7 +90,7 @@ pub(super) fn list(
 }
 
 /// Links to the list that the messages are from, and to their topic if they all have the same one.
-fn link_back(visit: &Visit, action: Action, topics: &[&str]) -> Markup {
+fn link_back(visit: &Visit, action: Action, topics: &[&str]) -> Html {
     let topic = topics
         .first()
         .filter(|first| topics.iter().all(|topic| topic == *first));

@@ -12,7 +12,7 @@ use axum::{
     extract::State,
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use outbox::{
     Outbox,
     operator::{Standing, Story},
@@ -126,7 +126,7 @@ impl Selection {
     }
 
     /// The form has only the messages that it counts, so the action never changes more messages than the operator confirmed.
-    fn confirmation(&self, visit: &Visit, warning: &str, filter: Option<&str>) -> Markup {
+    fn confirmation(&self, visit: &Visit, warning: &str, filter: Option<&str>) -> Html {
         let action = self.action;
         let eligible = Vec::from_iter(
             self.stories

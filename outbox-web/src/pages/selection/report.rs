@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use super::{
@@ -43,7 +43,7 @@ pub(crate) async fn result(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
     uri: Uri,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     show(&app, &visit, &uri, None).await
 }
 
@@ -53,16 +53,11 @@ pub(crate) async fn result_in_list(
     Extension(visit): Extension<Visit>,
     uri: Uri,
     Posted(fields): Posted,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     show(&app, &visit, &uri, fields.exact(ORIGIN)).await
 }
 
-async fn show(
-    app: &App,
-    visit: &Visit,
-    uri: &Uri,
-    filter: Option<&str>,
-) -> Result<Markup, Failure> {
+async fn show(app: &App, visit: &Visit, uri: &Uri, filter: Option<&str>) -> Result<Html, Failure> {
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let report = Report::read(&fields)
         .ok_or_else(|| Failure::bad("The URL of this report is not complete."))?;
@@ -109,7 +104,7 @@ impl Report {
         visit: &Visit,
         filter: Option<&str>,
         failure: Option<&Failure>,
-    ) -> Markup {
+    ) -> Html {
         let action = self.action;
         let ids = Vec::from_iter(self.outcomes.iter().map(|(id, _)| *id));
         let current = app.tables.messages(&app.outbox).get(&ids).await.ok();
