@@ -17,7 +17,7 @@ list_full() {
   adoption        the manual in new projects: SeaORM with an old lock file and TLS, diesel, and sqlx 0.8 on SQLite; needs root
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, and the site
-  schema-edits    the schema test and `outbox check` against serde, on a thousand random edits of messages
+  schema-edits    the schema test and `outbox check` against serde, on known edits of messages and on a thousand random ones
   sqlite          every behaviour on SQLite
   postgres-14     every behaviour on the oldest supported Postgres
   rabbitmq-4      the sink and the source on RabbitMQ 4
@@ -60,7 +60,7 @@ mysql_9=9.6.0
 released_tests='test(/released_(relay|command|programs)_/)'
 simulation_tests='test(::simulation::)'
 feature_tests='binary(features)'
-schema_edit_tests='binary(edits)'
+schema_edit_tests='binary(/^(edits|fallbacks)$/)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
 mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_|::snapshot_isolation_on::|::a_dump_is_restored_/)'
 tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|generate::frameworks|faults::galera)::/)'
@@ -253,7 +253,7 @@ job_other() {
 
 job_schema_edits() {
     prepare
-    NEXTEST_SUCCESS_OUTPUT=immediate run_tests "$schema_edit_tests" --test edits
+    NEXTEST_SUCCESS_OUTPUT=immediate run_tests "$schema_edit_tests" --test edits --test fallbacks
 }
 
 job_features() {

@@ -14,6 +14,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_later_variant_cannot_gain_an_option_that_a_function_decodes() {
     assert_refused(
         &transfer("payload", ""),
@@ -27,6 +28,7 @@ fn a_later_variant_cannot_gain_an_option_that_a_function_decodes() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn the_real_type_judges_nested_types_without_the_attribute() {
     let derived = |code: String| code.replace("payload ", "derived ");
     for (old, new, reason) in [
@@ -50,6 +52,7 @@ fn the_real_type_judges_nested_types_without_the_attribute() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn changed_custom_code_is_accepted_only_after_a_rehearsal() {
     // `serde_as` expands to such a `with`.
     let code = |unit| {
@@ -89,6 +92,7 @@ fn changed_custom_code_is_accepted_only_after_a_rehearsal() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn code_that_rejects_invented_values_or_panics_causes_no_refusal() {
     let code = |fields| {
         let picky = r#"payload #[serde(try_from = "String")] struct Code(String);
@@ -105,6 +109,7 @@ fn code_that_rejects_invented_values_or_panics_causes_no_refusal() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn code_that_reads_arbitrary_json_is_sampled() {
     let code = |body| {
         format!(
@@ -127,6 +132,7 @@ fn code_that_reads_arbitrary_json_is_sampled() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_option_that_a_function_makes_required_hides_no_other_field() {
     let code = |more| {
         format!(
@@ -140,6 +146,7 @@ fn an_option_that_a_function_makes_required_hides_no_other_field() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn code_that_does_not_decide_a_variant_excuses_no_loss_of_it() {
     let code = |by: &str| {
         format!(
@@ -172,6 +179,7 @@ fn code_that_does_not_decide_a_variant_excuses_no_loss_of_it() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn code_that_reads_only_tags_is_sampled() {
     let code = |body| {
         format!(
@@ -195,6 +203,7 @@ fn code_that_reads_only_tags_is_sampled() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn numbers_as_keys_do_not_count_as_custom_code() {
     let code = |attribute| {
         format!("message struct M {{ {attribute} bins: std::collections::BTreeMap<u8, u8> }}")
@@ -210,6 +219,7 @@ fn numbers_as_keys_do_not_count_as_custom_code() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn code_within_a_removed_field_is_not_reached() {
     let seat = r#"payload struct Seat { #[serde(default, deserialize_with = "trimmed")] name: Option<String> }
         type Seats = std::collections::BTreeMap<String, Seat>;

@@ -6,6 +6,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_flattened_option_cannot_gain_a_required_field() {
     assert_refused(
         &gift("note: String"),
@@ -15,6 +16,7 @@ fn a_flattened_option_cannot_gain_a_required_field() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_flattened_option_cannot_lose_a_required_field() {
     assert_refused(
         &gift("note: String, wrap: bool"),
@@ -24,6 +26,7 @@ fn a_flattened_option_cannot_lose_a_required_field() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_flattened_struct_cannot_repeat_a_name() {
     let code = |field| {
         format!(
@@ -43,6 +46,7 @@ fn a_flattened_struct_cannot_repeat_a_name() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_flattened_variant_cannot_repeat_a_name_with_another_type() {
     let code = |field| {
         format!(
@@ -59,6 +63,7 @@ fn a_flattened_variant_cannot_repeat_a_name_with_another_type() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_field_that_is_only_read_cannot_take_the_name_of_a_flattened_one() {
     let code = |field| {
         format!(
@@ -75,6 +80,7 @@ fn a_field_that_is_only_read_cannot_take_the_name_of_a_flattened_one() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn optional_fields_cannot_move_into_a_nested_struct() {
     let flat = gift("note: Option<String>");
     assert_refused(
@@ -85,6 +91,7 @@ fn optional_fields_cannot_move_into_a_nested_struct() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_flattened_option_cannot_deny_the_fields_beside_it() {
     let code = |attribute| {
         format!(

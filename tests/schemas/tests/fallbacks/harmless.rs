@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_optional_wrapper_of_arbitrary_json_is_no_ambiguous_enum() {
     let code = |more| {
         format!(
@@ -21,6 +22,7 @@ fn an_optional_wrapper_of_arbitrary_json_is_no_ambiguous_enum() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn harmless_changes_of_such_types_pass_without_a_warning() {
     assert_compatible(
         &gift("note: String, wrap: bool"),
@@ -51,6 +53,7 @@ fn harmless_changes_of_such_types_pass_without_a_warning() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn unchanged_types_pass_with_the_files_of_the_last_release() {
     let code = gift(
         "note: String, wrap: bool, by: Payment, to: Customer, bins: std::collections::BTreeMap<uuid::Uuid, u8>",
@@ -60,6 +63,7 @@ fn unchanged_types_pass_with_the_files_of_the_last_release() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn maps_with_restricted_keys_and_new_optional_rules_need_no_help() {
     let code = |seat: &str, more: &str| {
         format!(
@@ -84,6 +88,7 @@ fn maps_with_restricted_keys_and_new_optional_rules_need_no_help() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_omitted_default_variant_may_be_written() {
     let code = |field| format!("message struct M {{ {field} }}") + &speed("#[default] Slow, Fast");
     let (result, verdict) = change(
@@ -97,6 +102,7 @@ fn an_omitted_default_variant_may_be_written() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_adjacently_tagged_enum_may_have_values_that_serde_cannot_buffer() {
     // serde buffers the content only if it precedes the tag, which it never writes.
     let code = r#"message #[serde(tag = "type", content = "data")] enum M {

@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_fallback_hides_neither_a_narrower_key_nor_a_moved_default() {
     let keyed = |key| {
         gift(&format!("counts: std::collections::BTreeMap<{key}, u8>"))
@@ -54,6 +55,7 @@ fn a_fallback_hides_neither_a_narrower_key_nor_a_moved_default() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_raw_value_is_refused_even_if_a_fallback_hides_the_error() {
     let raw =
         r#"#[schemars(with = "serde_json::Value")] raw: Option<Box<serde_json::value::RawValue>>"#;
@@ -75,6 +77,7 @@ fn a_raw_value_is_refused_even_if_a_fallback_hides_the_error() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_fallback_hides_neither_unreadable_numbers_nor_a_default_for_an_omitted_none() {
     let wrap =
         r#"#[serde(default = "yes", skip_serializing_if = "Option::is_none")] wrap: Option<bool>"#;
@@ -108,6 +111,7 @@ fn a_fallback_hides_neither_unreadable_numbers_nor_a_default_for_an_omitted_none
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_fallback_of_an_outer_type_hides_no_edit_of_an_inner_one() {
     let wrapped = |ty: &str| {
         gift(&format!("note: String, #[serde(flatten)] wrap: {ty}"))

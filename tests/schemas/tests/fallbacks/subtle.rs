@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_wider_key_and_an_alias_that_becomes_a_field_are_refused() {
     let map = |key| {
         format!("message enum M {{ Empty, Bins(Vec<std::collections::BTreeMap<{key}, u8>>) }}")
@@ -33,6 +34,7 @@ fn a_wider_key_and_an_alias_that_becomes_a_field_are_refused() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_alias_is_safe_unless_the_other_build_writes_that_name() {
     let code = |fields: &str| {
         format!(
@@ -46,6 +48,7 @@ fn an_alias_is_safe_unless_the_other_build_writes_that_name() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn the_check_sees_the_edits_that_only_the_notes_show() {
     let tagged = |more| format!(r#"message #[serde(tag = "type")] struct M {{ id: u8, {more} }}"#);
     let raw = r#"#[schemars(with = "serde_json::Value")] raw: Box<serde_json::value::RawValue>"#;
@@ -68,6 +71,7 @@ fn the_check_sees_the_edits_that_only_the_notes_show() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn the_test_names_the_cause_of_a_subtle_change() {
     let speed = |variants| format!("message struct M {{ {OMITTED_SPEED} }}") + &speed(variants);
     let nested = |attribute: &str, item: &str| {

@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_variant_beside_a_catch_all_cannot_gain_a_required_field() {
     assert_refused(
         &payment("last: u16", ""),
@@ -17,6 +18,7 @@ fn a_variant_beside_a_catch_all_cannot_gain_a_required_field() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn overlapping_untagged_variants_cannot_swap_places() {
     assert_refused(
         &customer(&[FIRM, PERSON]),
@@ -32,6 +34,7 @@ fn overlapping_untagged_variants_cannot_swap_places() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_untagged_variant_cannot_gain_a_required_field_or_hide_behind_another() {
     let grown = FIRM.replace("vat", "city: String, vat");
     assert_refused(
@@ -47,6 +50,7 @@ fn an_untagged_variant_cannot_gain_a_required_field_or_hide_behind_another() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn an_adjacent_fallback_takes_no_variant_with_data() {
     let code = |more| {
         format!(
@@ -60,6 +64,7 @@ fn an_adjacent_fallback_takes_no_variant_with_data() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn a_new_variant_may_reach_an_empty_struct() {
     let code = |more| customer(&[FIRM, more]);
     let (result, verdict) = change(
@@ -73,6 +78,7 @@ fn a_new_variant_may_reach_an_empty_struct() {
 }
 
 #[test]
+#[ignore = "compiles two programs for each change; run scripts/test --full schema-edits"]
 fn the_none_of_a_removed_option_cannot_reach_a_catch_all() {
     let required = payment("last: u16", "");
     let optional = required.replace("by: Payment", "by: Option<Payment>");
