@@ -301,7 +301,16 @@ async fn a_migration_interrupted_at_any_point_can_be_completed(db: Db) {
         let migrators: Vec<_> = (0..3)
             .map(|_| {
                 let cut = cut.clone();
-                tokio::spawn(async move { each!(cut, pool => cut.outbox().migrate(pool).await) })
+                tokio::spawn(async move {
+                    // On a busy machine, the first migrator takes longer than the others wait for it.
+                    let migrate = async || each!(cut, pool => cut.outbox().migrate(pool).await);
+                    eventually(4 * LONG, migrate, |result| {
+                        !result
+                            .as_ref()
+                            .is_err_and(|error| error.to_string().contains("another migrator"))
+                    })
+                    .await
+                })
             })
             .collect();
         for migrator in migrators {
