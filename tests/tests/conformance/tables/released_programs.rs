@@ -191,7 +191,7 @@ async fn fewer_messages_die_than_with_the_latest_release_alone(db: Db, old: &str
 
 /// Starts a relay for each build and name.
 async fn start_fleet(db: &Db, relays: &[(Build, &str)]) -> Vec<Service> {
-    db.execute("CREATE TABLE seen (id SERIAL, build VARCHAR(9), reader VARCHAR(9), k INT, n INT)")
+    db.execute("CREATE TABLE seen (id SERIAL, build VARCHAR(9), reader VARCHAR(20), k INT, n INT)")
         .await;
     let mut services = Vec::new();
     for (build, name) in relays {
