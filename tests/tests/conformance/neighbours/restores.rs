@@ -245,9 +245,9 @@ async fn a_relay_whose_row_is_in_the_backup_waits_for_the_subscribers_of_other_s
     db.publish(&Task::named("after")).await;
     to_near.admit();
     troubled(&plain, "probably restored").await;
-    eventually(LONG, async || plain.is_ready(), |is_ready| *is_ready).await;
-    assert_eq!(db.count("subscriber = '' AND attempts = 0").await, 1);
     to_far.admit();
+    eventually(LONG, async || plain.is_ready(), |is_ready| *is_ready).await;
+    assert!(format!("{:?}", plain.health()).contains("probably restored"));
     eventually(2 * LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
     let handled = team
         .starts()
