@@ -9,11 +9,8 @@ use outbox_benches::table::{number, print};
 
 use crate::simulation::{Constants, Layout, simulate};
 
-const USAGE: &str = "usage: capacity measure [ROUNDS]; or capacity plan [HANDLER_MS CONCURRENCY PROCESSORS [STATEMENT ROW RELAY PUBLISH]], \
+const USAGE: &str = "usage: capacity measure [ROUNDS]; or capacity plan HANDLER_MS CONCURRENCY PROCESSORS STATEMENT ROW RELAY PUBLISH, \
     with numbers above zero";
-
-/// The arguments of `plan`; the last four are what `measure` prints on the machine of the manual's page.
-const DEFAULTS: [f64; 7] = [20.0, 512.0, 32.0, 335.4, 49.1, 9.2, 495.0];
 
 /// Of a server's processors, the outbox gets this part. Relays work at this part of what they could.
 const LOAD: f64 = 0.5;
@@ -32,15 +29,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
             measure::run(arguments.next().map_or(Ok(5), |rounds| rounds.parse())?).await
         }
         Some("plan") => {
-            let mut numbers = DEFAULTS;
-            for (at, given) in arguments.enumerate() {
-                let given = given
-                    .parse()
-                    .ok()
-                    .filter(|given: &f64| given.is_finite() && *given > 0.0);
-                *numbers.get_mut(at).ok_or(USAGE)? = given.ok_or(USAGE)?;
-            }
-            plan(numbers);
+            let positive = |text: String| {
+                let number = text.parse::<f64>().ok();
+                number.filter(|number| number.is_finite() && *number > 0.0)
+            };
+            let numbers: Option<Vec<_>> = arguments.map(positive).collect();
+            plan(numbers.ok_or(USAGE)?.try_into().map_err(|_| USAGE)?);
             Ok(())
         }
         _ => Err(USAGE.into()),
