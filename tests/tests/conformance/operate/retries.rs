@@ -56,7 +56,7 @@ async fn the_backlog_of_a_long_outage_is_delivered_after_one_action(db: Db) {
         plain: failing_while(&is_down),
     };
     let relay =
-        relay!(db, team::ALL, team; backoff(secs(3_600), secs(3_600)), max_attempts(60)).spawn();
+        relay!(db, team::ALL, team; backoff(secs(3_600), secs(3_600)), jitter(0.0), max_attempts(60)).spawn();
     db.publish_all(&Task::numbered(110)).await;
     wait_for(&db, "state = 'pending' AND attempts = 1", 330).await;
     // Fourteen attempts take two hours.
@@ -131,7 +131,8 @@ static TICKETS: outbox::Router<Recorder> = outbox::router![open, close];
 async fn blocked_keys_continue_in_order_unless_a_dead_letter_blocks_them(db: Db) {
     let is_down = Arc::new(AtomicBool::new(true));
     let recorder = failing_while(&is_down);
-    let relay = relay!(db, TICKETS, recorder; backoff(secs(3_600), secs(3_600))).spawn();
+    let relay =
+        relay!(db, TICKETS, recorder; backoff(secs(3_600), secs(3_600)), jitter(0.0)).spawn();
     for ticket in ["a", "b", "dead"] {
         let ticket = || ticket.to_owned();
         db.publish_all(&[1, 2].map(|step| Opened {

@@ -87,7 +87,7 @@ async fn delivers_beside_the_retries(db: &Db, relay: RelayHandle, good: &impl Pu
 
 async fn hanging_retries_leave_slots_to_new_messages(db: Db) {
     db.publish_all(&tasks("hangs", HANGING)).await;
-    let first = relay!(db, TASKS, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER));
+    let first = relay!(db, TASKS, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER), jitter(0.0));
     after_timeouts(&db, first.spawn()).await;
     let second = relay!(db, TASKS, hanging(); concurrency(4), grace(Duration::ZERO));
     delivers_beside_the_retries(&db, second.spawn(), &Task::named("good")).await;
@@ -96,7 +96,7 @@ async fn hanging_retries_leave_slots_to_new_messages(db: Db) {
 async fn hanging_retries_leave_slots_to_other_keys(db: Db) {
     let keys = (0..HANGING).map(|n| ordered(&format!("hangs-{n}")));
     db.publish_all(&Vec::from_iter(keys)).await;
-    let first = relay!(db, MIXED, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER));
+    let first = relay!(db, MIXED, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER), jitter(0.0));
     after_timeouts(&db, first.spawn()).await;
     let second = relay!(db, MIXED, hanging(); concurrency(4), grace(Duration::ZERO));
     delivers_beside_the_retries(&db, second.spawn(), &ordered("good")).await;
@@ -104,7 +104,7 @@ async fn hanging_retries_leave_slots_to_other_keys(db: Db) {
 
 async fn hanging_retries_leave_slots_in_a_sink(db: Db) {
     db.publish_all(&tasks("hangs", HANGING)).await;
-    let first = relay!(db, TASKS, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER));
+    let first = relay!(db, TASKS, hanging(); handler_timeout(SHORT_TIMEOUT), backoff(HARDLY_EVER, HARDLY_EVER), jitter(0.0));
     after_timeouts(&db, first.spawn()).await;
     let broker = Broker::new(1, |messages| async {
         for message in messages {
