@@ -48,7 +48,8 @@ async fn main() {
             let log = PathBuf::from(next());
             let recorder = Recorder::forgetful(move |call| handle(call, log.clone()));
             let counts = relay!(db, MIXED, recorder).drain().await.expect("drains");
-            assert_eq!(counts.claimed, counts.delivered);
+            // A slow relay releases the rows that it cannot start soon.
+            assert_eq!(counts.claimed, counts.delivered + counts.released);
         }
         "effects" => {
             let settings: Settings = serde_json::from_str(&next()).expect("settings are JSON");
