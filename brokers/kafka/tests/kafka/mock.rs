@@ -100,7 +100,7 @@ async fn an_invalid_record_does_not_fail_records_of_concurrent_calls() {
     }
 }
 
-/// librdkafka's mock cluster stands in for a KRaft broker, which reports a topic as unknown while it creates it.
+/// librdkafka's mock cluster imitates a KRaft broker, which reports a topic as unknown while it creates it.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_check_waits_for_a_topic_that_is_being_created() {
     use RDKafkaRespErr::*;

@@ -64,7 +64,7 @@ trait AnySink: Send + Sync {
     fn check<'s>(&'s self, topic: &'s str) -> BoxFuture<'s, Result<(), HandlerError>>;
     fn deliver(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, ()>;
 
-    /// Tries the connection without a topic. Only an `unavailable` error has a meaning.
+    /// Tries the connection without a real topic, so an error about a missing topic or queue means nothing.
     fn probe(&self) -> BoxFuture<'_, Result<(), HandlerError>> {
         self.check(PROBE)
     }

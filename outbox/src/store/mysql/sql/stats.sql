@@ -1,6 +1,6 @@
 -- name: stats
--- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at
--- most as many as the relays have in flight.
+-- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few:
+-- those in flight, and the messages that have replaced them.
 SELECT COUNT(IF(kind = 'due', 1, NULL)), COUNT(IF(kind = 'released', 1, NULL)), COUNT(IF(kind = 'scheduled', 1, NULL)),
     COUNT(IF(kind = 'processing', 1, NULL)), COUNT(IF(kind = 'processing' AND at <= UTC_TIMESTAMP(6), 1, NULL)),
     COUNT(IF(kind = 'delivered', 1, NULL)), COUNT(IF(kind = 'dead', 1, NULL)),

@@ -1,6 +1,6 @@
 -- name: stats
 -- Continues `walk` in `routes.sql`. Every count uses an index and stops at the limit, $2. Unsettled rows, with or without a live
--- lease, are few: at most as many as the relays have in flight.
+-- lease, are few: those in flight, and the messages that have replaced them.
 --
 -- The second branch counts the unwritten rows of the lanes, and reads at most $3 waiting rows of each lane. Such a row is in flight
 -- if its lane lists it. The subquery for that does not refer to the row or its lane, so that it runs once and is hashed.

@@ -1,6 +1,6 @@
 -- name: stats
 -- Continues `walk` in `routes.sql`. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease,
--- are few: at most as many as the relays have in flight.
+-- are few: those in flight, and the messages that have replaced them.
 SELECT r.*,
     (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE {{in_listed_route}} AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= {{now}}
