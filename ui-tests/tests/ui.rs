@@ -5,8 +5,7 @@ use outbox_ui_cases::cases;
 #[rustversion::attr(not(stable(1.100)), ignore = "the snapshots are those of Rust 1.100")]
 #[test]
 fn fail() {
-    // The compiler's hints depend on the library's features: they list its drivers, for example.
-    cases!().by_itself().refuses("fail");
+    cases!().refuses("fail");
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl Places<'_> {
     /// One message, as it stands in a `.stderr` file.
     pub(crate) fn of(&self, message: &str) -> String {
         let (mut lines, mut foreign) = (Vec::new(), false);
-        for line in message.lines() {
+        for line in without_drivers(message) {
             let start = line.trim_start();
             let mut line = line.trim_end().to_owned();
             if ["--> ", "::: "]
@@ -34,6 +34,8 @@ impl Places<'_> {
             } else {
                 foreign = false;
                 line = without_count(&line).replace(CRATE, "$CRATE");
+                // The compiler adds this prefix if an optional dependency has an item of the same name.
+                line = line.replace("`_serde::Serialize`", "`Serialize`");
                 line = line.replace(&format!("{}/", self.package.display()), "$DIR/");
             }
             lines.push(line);
@@ -81,6 +83,25 @@ impl Places<'_> {
             .unwrap_or(Path::new(file));
         format!("$WORKSPACE/{}", file.display())
     }
+}
+
+/// The lines of a message, without the hints that depend on the drivers in the build, such as the types that implement `Enlist`.
+fn without_drivers(message: &str) -> impl Iterator<Item = &str> {
+    const HINTS: [&str; 5] = [
+        "the trait `Enlist` is implemented for",
+        "other types implement trait `Enlist",
+        "similarly named trait `hyper_util::",
+        "multiple different versions of crate `sqlx_core`",
+        "you can use `cargo tree`",
+    ];
+    let mut is_in_hint = false;
+    message.lines().filter(move |line| {
+        let text = line.trim_start().trim_prefix("= ");
+        if text.starts_with("help: ") || text.starts_with("note: ") {
+            is_in_hint = HINTS.iter().any(|hint| text.contains(hint));
+        }
+        !is_in_hint
+    })
 }
 
 /// What ends each run of the compiler, and where it puts long names of types.
