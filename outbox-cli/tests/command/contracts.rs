@@ -1,4 +1,4 @@
-//! `outbox check` and `outbox catalogue`. The package `outbox-schema-tests` tests the verdicts on files from real types.
+//! `outbox check` and `outbox catalogue`. The package `outbox-verdict-tests` tests the verdicts on files from real types.
 
 use std::fs;
 
