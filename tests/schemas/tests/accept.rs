@@ -123,6 +123,7 @@ fn a_schema_that_differs_in_each_run_is_refused() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn different_types_for_one_file_are_named_with_the_ways_out() {
     let cases = cases!();
     let package = cases.package(MANIFEST);
@@ -260,6 +261,7 @@ fn schemas_in_the_table_of_the_workspace_are_refused() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_nested_rule_that_the_compiler_cannot_see_fails_the_test_unless_it_runs_or_is_declined() {
     const MONEY: &str = "#[outbox::payload] #[derive(garde::Validate)] pub struct Money { #[garde(custom(any))] cents: i64 }
         fn any(_: &i64, _: &()) -> garde::Result { Ok(()) }";

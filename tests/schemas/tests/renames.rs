@@ -59,6 +59,7 @@ fn a_renamed_topic_is_refused_until_the_old_one_is_kept_or_retired() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_folder_that_no_variant_has_any_more_is_refused() {
     let cases = cases!();
     let package = cases.package(MANIFEST);

@@ -39,6 +39,7 @@ fn has_rows(fleet: &Fleet, topic: Topic) -> bool {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn relays_keep_within_their_budget_in_bytes() {
     run_seeds(24, |seed| {
         RANDOM.set(Some(seed));

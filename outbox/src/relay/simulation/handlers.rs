@@ -100,6 +100,7 @@ fn sound_replicas_that_commit_and_skip_messages_stay_live() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_broken_replica_that_partly_succeeds_kills_no_message() {
     RANDOM.set(Some(first_seed()));
     for (relays, broken) in [(2, 1), (3, 2)] {

@@ -103,16 +103,19 @@ fn run_seeds(least: u64, run: fn(u64)) {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn relays_keep_their_guarantees() {
     run_seeds(12, |seed| drop(scenario::run(seed)));
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn relays_keep_delivering_through_deploys() {
     run_seeds(100, deploys::run);
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn relays_keep_good_messages_moving_on_an_ordinary_day() {
     run_seeds(6, ordinary_day::with_all_troubles);
 }

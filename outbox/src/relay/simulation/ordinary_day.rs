@@ -148,6 +148,7 @@ impl Day {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn bad_messages_delay_no_other_key() {
     for relays in [2, 4] {
         let day = Day {
@@ -334,6 +335,7 @@ fn a_key_leaves_the_one_replica_on_which_it_still_fails_after_its_tenth_attempt(
 
 /// A hundred keys fail on every replica for 50 minutes, which covers the first offer after the tenth attempt.
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn late_attempts_of_bad_messages_delay_no_other_key() {
     RANDOM.set(Some(first_seed()));
     let mut fleet = fleet(&[ORDERED], 2, true);

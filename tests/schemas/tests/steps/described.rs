@@ -70,6 +70,7 @@ const CHANGES: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_change_that_would_give_a_wrong_value_is_refused() {
     assert_cases(CHANGES);
 }

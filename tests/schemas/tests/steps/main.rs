@@ -159,6 +159,7 @@ const STEPS: &[[&str; 4]] = &[
 ];
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_step_must_account_for_every_earlier_payload() {
     let program = |message: &dyn Fn(&[&str; 4]) -> (String, String)| {
         let messages = STEPS.iter().enumerate().map(|(n, case)| {
@@ -199,6 +200,7 @@ fn a_step_must_account_for_every_earlier_payload() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_chain_is_proved_against_each_version_and_its_earlier_files() {
     let message = |arguments: &str, fields: &str| {
         format!("#[outbox::message(topic = \"t\", {arguments})] pub struct M {{ {fields} }}")
@@ -401,6 +403,7 @@ fn steps_follow_a_version_that_is_converted_from_its_type() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_readers_step_is_proved_against_the_owners_files() {
     let cases = cases!();
     let owner = cases.package(MANIFEST);
@@ -556,6 +559,7 @@ fn the_printed_step_for_an_enum_does_not_take_the_new_type() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn the_printed_step_compiles_and_renames_no_field_that_may_be_unrelated() {
     let code = |attribute: &str, money: &str, fields: &str| {
         format!(

@@ -49,6 +49,7 @@ const CHANGES: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_printed_step_names_only_paths_and_types_that_the_test_accepts() {
     let cases = cases!();
     let package = cases.package(MANIFEST);
@@ -74,6 +75,7 @@ fn a_printed_step_names_only_paths_and_types_that_the_test_accepts() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_printed_step_fits_into_a_variant_beside_the_earlier_step() {
     let event = |arguments: &str, ty: &str, items: &str| {
         format!(

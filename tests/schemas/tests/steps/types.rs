@@ -77,6 +77,7 @@ const UPWARD: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn an_edit_of_a_type_reaches_every_value_or_is_refused() {
     assert_cases(UPWARD);
 }
@@ -102,6 +103,7 @@ const BACKWARD: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_reversible_step_must_lead_back_to_what_the_earlier_version_wrote() {
     assert_cases(BACKWARD);
 }

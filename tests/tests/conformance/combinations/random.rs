@@ -19,7 +19,10 @@ use super::{
     model::{Model, Row, State},
 };
 
-on_every_database!(random_features_and_actions_match_the_model);
+on_every_database! {
+    #[ignore = "takes long; run scripts/test --full sqlite"]
+    random_features_and_actions_match_the_model,
+}
 
 const KEYS: [&str; 3] = ["ann", "bob", "cy"];
 

@@ -14,6 +14,7 @@ use sqlx::{
 on_every_database! {
     sqlite: [
         four_processes_share_a_file_with_a_write_ahead_log,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         four_processes_share_a_file_with_a_rollback_journal,
         a_relay_notices_commits_of_other_processes,
         a_transaction_with_a_stale_read_can_be_retried,

@@ -21,6 +21,7 @@ on_every_database![
     a_new_variant_reaches_no_reader_of_some_variants_or_of_another_enum,
     the_upgrade_gives_no_reader_a_variant_that_it_has_left_out,
     a_subscriber_is_paused_and_resumed_on_all_variants,
+    #[ignore = "takes long; run scripts/test --full sqlite"]
     the_steps_of_the_manual_keep_every_message_and_its_order,
 ];
 

@@ -15,7 +15,7 @@ use crate::support::delivered;
 on_every_database! {
     all: [
         a_handler_that_blocks_the_only_thread_is_noticed,
-        #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, for /proc")]
+        #[ignore = "takes long, and needs Linux for /proc; run scripts/test --full sqlite"]
         memory_stays_flat,
     ],
     direct: [many_listeners_do_not_slow_each_other, a_relay_has_four_connections_of_its_own]

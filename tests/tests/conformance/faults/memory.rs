@@ -10,11 +10,11 @@ use outbox_tests::{
 
 on_every_database! {
     unpooled: [
-        #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, for `ulimit -d`")]
+        #[ignore = "takes long, and needs Linux for `ulimit -d`; run scripts/test --full sqlite"]
         large_messages_fit_in_256_mib,
-        #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, for `ulimit -d`")]
+        #[ignore = "takes long, and needs Linux for `ulimit -d`; run scripts/test --full sqlite"]
         large_messages_after_small_ones_fit_in_256_mib,
-        #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, for `ulimit -d`")]
+        #[ignore = "takes long, and needs Linux for `ulimit -d`; run scripts/test --full sqlite"]
         large_ordered_messages_after_small_ones_fit_in_256_mib,
     ],
 }

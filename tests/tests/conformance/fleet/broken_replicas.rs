@@ -25,11 +25,14 @@ use crate::support::all_delivered;
 on_every_database! {
     all: [
         one_broken_replica_of_two_harms_none_of_a_thousand_messages,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         an_unavailable_replica_gives_up_its_lanes_until_it_recovers,
         a_single_message_reaches_the_sound_replica,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         an_ordered_message_reaches_the_sound_replica_after_its_tenth_attempt,
     ],
     unpooled: [
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         a_broken_replica_steps_back_from_a_handler_that_commits,
         a_broken_replica_that_partly_succeeds_kills_no_message,
     ],

@@ -25,6 +25,7 @@ on_every_database![
     an_unavailable_key_does_not_take_every_trial,
     an_operator_can_dead_letter_waiting_messages_of_an_ordered_key,
     a_message_in_flight_is_not_dead_lettered_by_an_operator,
+    #[ignore = "takes long; run scripts/test --full sqlite"]
     refused_messages_die_and_do_not_starve_the_others,
     a_message_that_fails_its_whole_batch_is_the_only_one_blamed,
     nothing_dies_while_every_answer_is_ambiguous,

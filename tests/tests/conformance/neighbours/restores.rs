@@ -26,7 +26,9 @@ use crate::support::{all_delivered, drained, subscribers, troubled};
 on_every_database! {
     unpooled: [
         a_relay_registers_its_subscribers_and_groups_again_after_a_reset,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         a_relay_that_runs_through_a_restore_registers_before_it_delivers,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         a_relay_that_runs_through_a_restore_registers_before_it_delivers_in_order,
         a_drain_registers_again_after_a_restore,
         an_idle_one_of_many_outboxes_registers_again_after_a_restore,

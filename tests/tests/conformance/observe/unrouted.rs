@@ -15,6 +15,7 @@ use outbox_tests::{
 };
 
 on_every_database![
+    #[ignore = "takes long; run scripts/test --full sqlite"]
     a_relay_logs_unrouted_messages_once_and_ignores_a_deploy,
     the_doctor_reports_messages_that_have_had_no_relay_for_minutes,
     the_kit_fails_for_unrouted_messages_unless_they_are_allowed,

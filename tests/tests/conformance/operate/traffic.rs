@@ -22,6 +22,7 @@ use crate::support::{all_delivered, insert};
 on_every_database! {
     all: [
         the_counts_of_all_relays_survive_their_shutdown,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         heartbeats_report_rates_causes_and_backlogs,
         a_trend_needs_two_complete_counts_without_a_gap,
     ],

@@ -22,6 +22,7 @@ use crate::{
 on_every_database! {
     all: [
         an_event_waits_for_every_kind_of_earlier_one,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         random_deploys_pauses_and_failures_keep_the_order,
     ],
     unpooled: [

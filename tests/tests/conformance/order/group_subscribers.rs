@@ -21,7 +21,9 @@ use crate::{
 on_every_database! {
     all: [a_copy_waits_for_an_earlier_one_that_is_paused],
     unpooled: [
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         a_copy_waits_for_an_earlier_event_that_is_not_fanned_out,
+        #[ignore = "takes long; run scripts/test --full sqlite"]
         random_deploys_pauses_and_failures_keep_each_subscribers_order,
     ],
     direct: [

@@ -21,7 +21,10 @@ use proptest::{
 };
 use uuid::Uuid;
 
-on_every_database![the_stores_match_the_reference_model];
+on_every_database! {
+    #[ignore = "takes long; run scripts/test --full sqlite"]
+    the_stores_match_the_reference_model,
+}
 
 /// One step. Messages are identified by publish order, and a step that names a missing message does nothing.
 #[derive(Debug, Clone)]

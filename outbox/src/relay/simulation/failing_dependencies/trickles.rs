@@ -97,11 +97,13 @@ const FOUR_SLOTS: Trickle = Trickle {
 };
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_trickle_of_bad_messages_leaves_room_in_a_handler_with_four_slots() {
     FOUR_SLOTS.check(1);
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_trickle_of_bad_messages_leaves_room_on_three_relays() {
     let trickle = Trickle {
         timeout: secs(120),
@@ -112,6 +114,7 @@ fn a_trickle_of_bad_messages_leaves_room_on_three_relays() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_trickle_of_bad_messages_leaves_room_in_a_handler_without_limits() {
     let trickle = Trickle {
         topic: PLAIN,
@@ -122,6 +125,7 @@ fn a_trickle_of_bad_messages_leaves_room_in_a_handler_without_limits() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_trickle_of_bad_messages_leaves_room_in_a_sink() {
     let trickle = Trickle {
         topic: FORWARDED,
@@ -132,6 +136,7 @@ fn a_trickle_of_bad_messages_leaves_room_in_a_sink() {
 }
 
 #[test]
+#[ignore = "takes long; run scripts/test"]
 fn a_trickle_of_bad_messages_leaves_room_for_other_keys() {
     let trickle = Trickle {
         topic: ORDERED,
