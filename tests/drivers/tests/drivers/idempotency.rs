@@ -262,10 +262,11 @@ async fn the_same_key_under_another_prefix_gets_422(db: Db) {
 async fn a_statement_that_timed_out_costs_the_pool_no_connection(db: Db) {
     let app = db.another_pool(1).await;
     let server = serve(&app).await;
-    for _ in 0..5 {
-        assert_eq!(refund(server, "a", "time out").await.status, 503);
+    // A repeat of one key could get 409, because the server rolls back only once it notices the closed connection.
+    for key in ["a", "b", "c", "d", "e"] {
+        assert_eq!(refund(server, key, "time out").await.status, 503);
     }
-    assert_eq!(refund(server, "b", "201").await.status, 201);
+    assert_eq!(refund(server, "f", "201").await.status, 201);
     assert_eq!(rows(&db).await, (1, 1));
     each!(app, pool => pool.close().await);
 }
