@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     collections::BTreeMap,
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
@@ -49,6 +50,10 @@ pub(crate) struct DeliveryParts {
     pub(crate) settles: Option<Settles>,
     pub(crate) origin: Option<Origin>,
 }
+
+// parking_lot does not mark its locks as unwind safe. No user code runs while they are held, so a panic leaves nothing half changed.
+impl RefUnwindSafe for DeliveryParts {}
+impl UnwindSafe for DeliveryParts {}
 
 /// The position of an ordered message among the messages of its key.
 #[derive(Debug, Clone, Copy)]

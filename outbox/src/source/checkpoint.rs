@@ -3,7 +3,11 @@
 //! The checkpoint is kept in the column `position` of the source's row, with one line `part/value` for each part. The position of a
 //! Redis entry, which releases up to 0.1.5 keep there, is therefore a checkpoint with one part.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -16,6 +20,10 @@ use parking_lot::{Mutex, MutexGuard};
 /// before each [`ack`](super::Reader::ack). It includes what other relays had stored by then.
 #[derive(Debug, Clone, Default)]
 pub struct Checkpoint(Arc<Mutex<State>>);
+
+// parking_lot does not mark its locks as unwind safe. No user code runs while they are held, so a panic leaves nothing half changed.
+impl RefUnwindSafe for Checkpoint {}
+impl UnwindSafe for Checkpoint {}
 
 #[derive(Debug, Default)]
 struct State {

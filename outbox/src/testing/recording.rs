@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, LazyLock},
 };
 
@@ -24,6 +25,10 @@ use crate::{
 /// Clones share the same list of messages.
 #[derive(Clone, Default)]
 pub struct Recording(Arc<Mutex<Vec<Sent>>>);
+
+// parking_lot does not mark its locks as unwind safe. No user code runs while they are held, so a panic leaves nothing half changed.
+impl RefUnwindSafe for Recording {}
+impl UnwindSafe for Recording {}
 
 /// A recorded message, as a sink would have received it.
 #[derive(Debug, Clone, PartialEq, Eq)]

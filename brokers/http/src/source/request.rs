@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    panic::AssertUnwindSafe,
+    panic::{AssertUnwindSafe, RefUnwindSafe},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -56,6 +56,9 @@ pub(super) struct Endpoint {
     pub(super) queues: Queues,
     pub(super) reporter: Reporter,
 }
+
+// parking_lot does not mark its locks as unwind safe. No user code runs while they are held, so a panic leaves nothing half changed.
+impl RefUnwindSafe for Endpoint {}
 
 pub(super) struct Secret {
     pub(super) text: String,
