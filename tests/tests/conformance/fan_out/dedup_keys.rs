@@ -400,15 +400,22 @@ async fn a_copy_that_its_handler_has_locked_delays_no_other_message(db: Db) {
     let (call, mut tx) = (team.mailer.0.started(1).await.remove(0), db.begin().await);
     call.delivery.settle_in(&mut tx).await.expect("settles");
     replace(&db, "second", Duration::ZERO).await;
-    db.publish(&Task::named("other")).await;
-    assert_eq!(team.mailer.0.started(2).await[1].name, "other");
+    // The first of these can be copied before the fan-out meets the lock.
+    for (calls, name) in [(2, "other"), (3, "later")] {
+        db.publish(&Task::named(name)).await;
+        assert_eq!(team.mailer.0.started(calls).await[calls - 1].name, name);
+    }
+    if let Db::Postgres(_) = db {
+        // A fan-out that waited would keep one of the relay's connections.
+        assert_eq!(db.scalar(db.lock_waits()).await, 0);
+    }
     // The handler's transaction fails, so its copy still has to be superseded.
     tx.rollback().await;
-    team.search.0.started(3).await;
+    team.search.0.started(4).await;
     gate.open();
     copies_delivered(&db).await;
     relay.shutdown().await.expect("stops");
-    assert_eq!(names(&team.mailer.0), ["first", "other", "second"]);
+    assert_eq!(names(&team.mailer.0), ["first", "later", "other", "second"]);
 }
 
 #[outbox::handler(subscriber = "ledger")]

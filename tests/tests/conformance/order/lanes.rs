@@ -15,6 +15,8 @@ use outbox_tests::{
 };
 use uuid::Uuid;
 
+use crate::support::troubled;
+
 on_every_database! {
     all: [
         two_relays_share_the_lanes,
@@ -24,10 +26,10 @@ on_every_database! {
         a_new_lane_holder_waits_for_the_previous_holders_leases,
         a_lane_in_which_a_lease_is_renewed_is_not_restored,
         lanes_are_kept_while_many_topics_are_restored,
-        lanes_are_kept_during_a_slow_round_of_claims,
     ],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, a_message_committed_late_keeps_its_order],
     direct: [a_message_of_the_newest_open_transaction_keeps_its_order, slow_renewals_leave_time_for_claims],
+    mariadb: [lanes_are_kept_during_a_slow_round_of_claims],
 }
 
 async fn two_relays_share_the_lanes(db: Db) {
@@ -102,7 +104,7 @@ async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
     assert_eq!(db.scalar(&held).await, 0);
 }
 
-/// MySQL claims from one lane at a time, and across this distance all 16 take longer than a hold lasts.
+/// After a failed claim, the relay claims from one lane at a time, and across this distance all 16 take longer than a hold lasts.
 async fn lanes_are_kept_during_a_slow_round_of_claims(db: Db) {
     let (distant, proxy) = db.behind_a_proxy().await;
     let relay = relay!(distant, MANY_TOPICS, (); lease(secs(5))).spawn();
@@ -114,9 +116,13 @@ async fn lanes_are_kept_during_a_slow_round_of_claims(db: Db) {
     };
     let (held, expired) = (lanes(">"), lanes("<="));
     eventually(LONG, || db.scalar(&held), |held| *held == 128).await;
+    db.execute("CREATE TRIGGER refuse BEFORE UPDATE ON outbox FOR EACH ROW SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'refused'")
+        .await;
     proxy.delay(millis(60));
     db.publish_all(&Vec::from_iter((0..200).map(|key| First { key })))
         .await;
+    troubled(&relay, "refused").await;
+    db.execute("DROP TRIGGER refuse").await;
     within(4 * LONG, async {
         while db.count("1 = 1").await > 0 {
             assert_eq!(db.scalar(&expired).await, 0);
