@@ -312,13 +312,13 @@ impl InFlight {
         }
     }
 
-    /// The leases whose deadline comes before `until`.
+    /// The leases whose stored deadline comes before `until`.
     pub(crate) fn ending_before(&self, until: Instant) -> Vec<Ticket> {
         let leases = self.leases.lock();
         leases
             .0
             .iter()
-            .filter(|(_, held)| held.lease.deadline() < until)
+            .filter(|(_, held)| held.written < until)
             .map(|(index, held)| Ticket {
                 lease: held.id,
                 index,
@@ -360,16 +360,15 @@ impl InFlight {
     }
 
     /// Handles a row that a renewal found locked. If the row is being settled, by this relay or in its handler's transaction, that
-    /// settle holds the lock. The lock excludes other relays even better than a lease, so the lease counts as renewed. The fencing
+    /// settle holds the lock. The lock excludes other relays even better than a lease, so the handler may continue. The fencing
     /// token still decides whether the settle succeeds.
+    ///
+    /// The table keeps the earlier deadline, which applies again if the settle is rolled back. The row therefore stays due for renewal.
     pub(crate) fn extend_settling(&self, id: Ticket, deadline: Instant) {
-        let settling = self
-            .leases
-            .lock()
-            .get(id)
-            .is_some_and(|held| held.lease.is_settling() || held.lease.is_in_tx());
-        if settling {
-            self.extend(id, deadline);
+        if let Some(held) = self.leases.lock().get(id)
+            && (held.lease.is_settling() || held.lease.is_in_tx())
+        {
+            held.lease.extend(deadline);
         }
     }
 

@@ -23,7 +23,11 @@ on_every_database! {
         a_lease_reports_its_remaining_time,
         a_lease_is_held_until_its_settle_is_acknowledged,
     ],
-    servers: [one_locked_row_does_not_block_the_renewal_of_others, connections_that_break_cost_no_delivery]
+    servers: [
+        one_locked_row_does_not_block_the_renewal_of_others,
+        a_renewal_that_meets_a_settle_is_repeated_after_its_rollback,
+        connections_that_break_cost_no_delivery,
+    ]
     sqlite: [
         a_handlers_long_transaction_causes_no_lost_leases,
         a_handlers_very_long_transaction_eventually_commits,
@@ -210,6 +214,26 @@ async fn a_lease_reports_its_remaining_time(db: Db) {
     delivered(&db, id).await;
     let counts = running.shutdown().await.expect("stops");
     assert_eq!((counts.delivered, counts.panicked), (1, 0));
+}
+
+async fn a_renewal_that_meets_a_settle_is_repeated_after_its_rollback(db: Db) {
+    let gate = Gate::closed();
+    let recorder = holding(&gate);
+    let id = db.publish(&Task::named("held")).await.id;
+    let running = relay!(db, TASKS, recorder; lease(2 * SAFE_LEASE)).spawn();
+    let (call, mut tx) = (recorder.started(1).await.remove(0), db.begin().await);
+    call.delivery.settle_in(&mut tx).await.expect("settles");
+    let first = call.delivery.lease_deadline();
+    let deadline = async || call.delivery.lease_deadline();
+    eventually(LONG, deadline, |deadline| *deadline > first).await;
+    tx.rollback().await;
+
+    // The table still has the claim's deadline, so the row is reclaimed at that time unless it is renewed again.
+    tokio::time::sleep_until((first + SAFE_LEASE / 4).into()).await;
+    assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 1);
+    gate.open();
+    delivered(&db, id).await;
+    assert_eq!(running.shutdown().await.expect("stops").lease_lost, 0);
 }
 
 async fn one_locked_row_does_not_block_the_renewal_of_others(db: Db) {
