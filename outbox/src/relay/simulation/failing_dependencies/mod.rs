@@ -235,6 +235,8 @@ fn a_backlog_in_which_some_retries_still_hang_takes_all_slots_only_once() {
         },
     );
     fleet.start();
+    // The allowance grows to all slots only after a success, and the first retries may all hang.
+    fleet.within(secs(300), |fleet| fleet.table.lock().rows.len() < 300);
     fleet.wait(secs(40));
     let longest = fleet.good_traffic(NARROW, 200, |_, _| {});
     assert!(longest <= secs(10), "{longest:?}");
