@@ -190,8 +190,8 @@ impl Tree {
         command
             .arg("cargo")
             .args(arguments.next())
-            // With this package, all commands share one build of the dependencies.
-            .args(["-p", "outbox-workspace-hack"])
+            // With these packages, all commands share one build of the library and its dependencies.
+            .args(["-p", "outbox-tests", "-p", "outbox-workspace-hack"])
             .args(arguments)
             .current_dir(&self.source)
             .env("CARGO_TARGET_DIR", &self.target)
