@@ -203,10 +203,12 @@ async fn a_handler_whose_calls_all_hang_says_so(db: Db) {
         let stats = each!(&db, pool => db.outbox().stats(pool).await).expect("reads");
         let topics = stats.topics();
         let topic = topics.iter().find(|topic| topic.name == TASK)?;
+        // Once the messages are gone, a report that is still stored is `WasUnavailable`.
         assert_eq!(
             topic.problems().contains(&Problem::Unavailable),
-            topic.unavailable.is_some()
+            topic.unavailable.is_some() && !topic.problems().contains(&Problem::WasUnavailable)
         );
+        assert!(gate.is_open() || !topic.problems().contains(&Problem::WasUnavailable));
         Some(topic.unavailable?.why.clone())
     };
     let why = eventually(LONG, &reason, Option::is_some).await;
