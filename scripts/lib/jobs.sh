@@ -238,8 +238,7 @@ job_frameworks() {
 }
 
 job_released() {
-    # The release's generator has no `--captured`.
-    local generated='(test(/^generate::rows::[a-z]+::/) - test(::generated_code_for_a_captured_outbox_))'
+    local generated='test(/^generate::rows::[a-z]+::/)'
     prepare
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     start_kafka

@@ -2,7 +2,7 @@
 # The sources of released versions.
 
 # shellcheck disable=SC2034 # scripts/fetch and scripts/semver read it.
-latest_release=adcc106c
+latest_release=ef22d8e5
 
 # usage: unpack_release COMMIT FOLDER
 # The release gets today's lock file and the features that all tests share, so that most of its dependencies are already compiled.
@@ -19,7 +19,7 @@ unpack_release() {
 }
 
 # usage: adapt_to_release FOLDER
-# Lets today's programs in the folder compile against 0.2, whose relays take no name.
+# Edits today's programs in the folder so that they compile against the release. They need no edits until the public API changes.
 adapt_to_release() {
-    find "$1" -name '*.rs' -exec sed -i.bak -E 's/Relay::(builder|forwarding)\("[a-z]+", /Relay::\1(/' {} +
+    :
 }

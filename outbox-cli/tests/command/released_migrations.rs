@@ -4,24 +4,24 @@ use std::{fs, path::Path};
 
 use sha2::{Digest as _, Sha256};
 
-/// The output of `cat migrations/DATABASE/00*.sql | sha256sum` in the release with table format 13.
+/// The output of `cat migrations/DATABASE/00*.sql | sha256sum` in the release with table format 14.
 const DIGESTS: [(&str, &str); 3] = [
     (
         "postgres",
-        "40ad2e3945a20fa42bcb6b305433cababd86ac09b66eb43d240e4cbb0f6fd895",
+        "84fb0111313cd651da8f572db615e09325521a216d34246bd69acafc2ef4cf97",
     ),
     (
         "mysql",
-        "065247aae84c8145bd10bbd2fa1dcc6868e2ce99c147700f8b7cad91b13720c9",
+        "4e99eb20f5ac3625a66e10007beeeb25bd721d40a32c393b85f95c37ea076386",
     ),
     (
         "sqlite",
-        "c6e17d55fa0bd991ac43a0ebb53332dc4cecaaac9d7f774b5bd843e6caa46a0c",
+        "2f15b34d38282bda14c3e885afebba61673c55599db6df681542f02feb4caf08",
     ),
 ];
 
 #[test]
-fn migrations_1_to_13_are_as_they_were_released() {
+fn migrations_1_to_14_are_as_they_were_released() {
     for (database, expected) in DIGESTS {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../migrations")
@@ -30,7 +30,7 @@ fn migrations_1_to_13_are_as_they_were_released() {
         let mut files = Vec::from_iter(entries.map(|entry| entry.expect("an entry").path()));
         files.sort();
         // The history table is number 0, and the files without a number sort last.
-        let text = files[..=13]
+        let text = files[..=14]
             .iter()
             .flat_map(|file| fs::read(file).expect("a file"));
         let digest = Sha256::digest(Vec::from_iter(text));

@@ -2,6 +2,7 @@
 
 mod format_12;
 mod format_13;
+mod format_14;
 mod format_6;
 mod gaps;
 mod grants;
